@@ -3,6 +3,7 @@
 
 mod apps;
 mod compare;
+pub mod data;
 pub(crate) mod differences;
 mod fit;
 mod jobs;
@@ -89,6 +90,46 @@ pub enum Change {
     TakeBack { app: String, volumes: String },
     /// Delete detached volumes. Their ids are separated by commas.
     DeleteVolumes { app: String, volumes: String },
+    /// Start an operation that stops an instance, copies its volume to another agent, and starts
+    /// the instance there.
+    MoveVolume {
+        app: String,
+        /// The volume's id.
+        volume: String,
+        /// The id, host name or address of the agent that gets the volume.
+        agent: String,
+        /// The id of the new operation: up to 64 lower-case letters, digits and hyphens. A repeated
+        /// request with the same id starts nothing new. By default, the master chooses one.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        id: Option<String>,
+        /// How long to wait for the new volume, and for the instance to stop or start. The default
+        /// is 300. Copying has no such limit.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        wait_seconds: Option<u64>,
+    },
+    /// Start an operation that replaces a volume with a backup or a file. The volume is kept.
+    RestoreVolume {
+        app: String,
+        /// The id of the volume to replace, if the app has several.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        volume: Option<String>,
+        /// The id of the backup. The default is the newest one of the replaced volume.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        backup: Option<String>,
+        /// The name of a file that the client uploads to the agent, instead of a backup.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        file: Option<String>,
+        /// The id, host name or address of the agent that gets the new volume. By default, the
+        /// scheduler chooses one.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        agent: Option<String>,
+        /// As for `move-volume`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        id: Option<String>,
+        /// As for `move-volume`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        wait_seconds: Option<u64>,
+    },
     /// Reset the launch backoff after failures.
     ResetDelay { app: String },
     /// Stop a deployment and redeploy the previous definitions.
@@ -160,7 +201,11 @@ pub struct Done {
     /// The id of the submission, if the change has submitted work.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub submission: Option<u64>,
-    /// Whether an earlier request with the same key had already submitted that work.
+    /// The id of the operation, if the change has started one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operation: Option<String>,
+    /// Whether an earlier request with the same key or id had already submitted that work, or
+    /// started that operation.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub repeated: bool,
 }
@@ -176,6 +221,8 @@ pub(crate) struct Plan {
     continued: Done,
     /// Whether the deployment begins paused.
     is_paused: bool,
+    /// Whether `call` starts an operation.
+    starts_operation: bool,
 }
 
 impl Change {
@@ -231,7 +278,7 @@ impl Change {
     #[must_use]
     pub const fn api(&self) -> Api {
         match self.verb() {
-            Verb::UpdateApps => Api::Marathon,
+            Verb::UpdateApps | Verb::ManageData => Api::Marathon,
             _ => Api::Chronos,
         }
     }
@@ -249,6 +296,7 @@ impl Change {
             | Change::Disable { .. }
             | Change::Enable { .. }
             | Change::DeleteJob { .. } => Verb::UpdateJobs,
+            Change::MoveVolume { .. } | Change::RestoreVolume { .. } => Verb::ManageData,
             _ => Verb::UpdateApps,
         }
     }
@@ -290,6 +338,8 @@ impl Change {
             | Change::Resume { app }
             | Change::TakeBack { app, .. }
             | Change::DeleteVolumes { app, .. }
+            | Change::MoveVolume { app, .. }
+            | Change::RestoreVolume { app, .. }
             | Change::ResetDelay { app } => app,
             Change::Rollback { deployment } | Change::Cancel { deployment } => deployment,
             Change::RunJob { job }
@@ -356,6 +406,9 @@ impl Change {
             Change::TakeBack { volumes, .. } | Change::DeleteVolumes { volumes, .. } => {
                 volumes::plan(self, volumes, to)
             }
+            Change::MoveVolume { .. } | Change::RestoreVolume { .. } => {
+                data::plan(self, to, may_force)
+            }
             Change::Submit { definition } => queue::submit(to, self.name(), definition),
             Change::CancelSubmission { submission } => queue::cancel(to, submission),
             Change::RetrySubmission { submission } => queue::retry(to, submission),
@@ -396,7 +449,13 @@ impl Plan {
             apps: Vec::new(),
             continued: Done::default(),
             is_paused: false,
+            starts_operation: false,
         }
+    }
+
+    /// Whether the request repeats one that has succeeded, and so needs no confirmation.
+    pub const fn is_repeated(&self) -> bool {
+        self.continued.repeated
     }
 
     /// Adds the scheduler's hints.
@@ -468,6 +527,9 @@ impl Plan {
     pub fn carry_out(self, to: &mut Connection<'_>) -> Result<Done, Stop> {
         let done = self.call.done.clone().unwrap_or_default();
         let replies = to.ask_all([vec![self.call], self.further].concat())?;
+        if self.starts_operation {
+            data::check(replies[0])?;
+        }
         replies.iter().try_for_each(|reply| reply.check())?;
         // Ignore parse errors, because the responses to some changes have no body.
         let body: Value = replies[0].parse().unwrap_or_default();
@@ -493,7 +555,8 @@ impl Plan {
             apps: self.apps,
             run: body.get("due").map_or(Value::Null, |_| body["id"].clone()),
             submission: body.get("repeated").and_then(|_| body["id"].as_u64()),
-            repeated: body["repeated"] == true,
+            operation: text("id").filter(|_| self.starts_operation),
+            repeated: self.continued.repeated || body["repeated"] == true,
         })
     }
 }

@@ -13,7 +13,7 @@ use tepui_services::App;
 
 /// The maximum number of volumes that one change can delete. Each needs a separate request.
 const DELETED_MAX: usize = 100;
-/// The scheduler keeps a replaced volume for at least a day, whatever `--keep_volumes` says.
+/// A scheduler of 0.3.0 keeps a replaced volume for at least a day, whatever `--keep_volumes` says.
 const REPLACED_SECONDS_MIN: f64 = 86_400.0;
 
 /// Plans a change of the volumes that `ids` names.
@@ -31,7 +31,7 @@ pub(super) fn plan(change: &Change, ids: &str, to: &mut Connection<'_>) -> Resul
     let what = format!("{} of {app}", counted(named.len(), "volume"));
     let own: Vec<&str> = all
         .iter()
-        .filter(|one| ["used", "idle"].contains(&&*one.state))
+        .filter(|one| one.is_attached())
         .map(|one| &*one.id)
         .collect();
     let mut plan;
@@ -79,6 +79,9 @@ pub(super) fn plan(change: &Change, ids: &str, to: &mut Connection<'_>) -> Resul
 
 /// Describes how long a replaced volume is certain to be kept.
 fn retention(listed: &Volumes) -> String {
+    if listed.keeps_replaced {
+        return "Its data stays until you delete it.".to_string();
+    }
     let time = seconds(listed.keep_seconds.max(REPLACED_SECONDS_MIN));
     let exception = match listed.reclaims_early {
         Some(false) => "",

@@ -86,6 +86,10 @@ impl ChangeRequest {
                 "do" | "app" | "job" | "version" | "deployment" | "volumes" | "submission" => {
                     text.into()
                 }
+                // An empty field leaves the choice to the scheduler.
+                "volume" | "agent" | "backup" | "id" if !text.trim().is_empty() => {
+                    text.trim().into()
+                }
                 "wipe" | "early" => (text == "true").into(),
                 "instances" => text.trim().parse::<u32>().map_or(text.into(), Value::from),
                 "definition" => serde_json::from_str(text).map_err(|error| invalid(&error))?,
@@ -121,10 +125,11 @@ pub fn apply(context: &Context<'_>, request: &ChangeRequest) -> Result<Changed, 
     change.allowed(context)?;
     let to = &mut Connection::to(context, change.api(), &options.framework)?;
     let mut plan = change.plan(to, options.force)?;
+    let is_repeated = plan.is_repeated();
     let preview = &mut plan.planned.preview;
     preview.page = change.page(to.scheduler(), plan.planned.only_adds);
     let mismatch = preview.mismatch(&options.expect, options.typed.as_deref());
-    if !options.dry_run && mismatch.is_none() {
+    if !options.dry_run && (mismatch.is_none() || is_repeated) {
         return plan.carry_out(to).map(Changed::Done);
     }
     if !options.earlier.is_empty() {

@@ -72,7 +72,7 @@ impl Volume {
     }
 }
 
-fn place(host: &str, port: Option<u16>) -> String {
+pub(crate) fn place(host: &str, port: Option<u16>) -> String {
     match port {
         Some(5051) | None => host.to_owned(),
         Some(port) => format!("{host}:{port}"),
@@ -106,6 +106,9 @@ report! {
         /// Whether the retained volumes of destroyed apps are deleted early when an app needs their
         /// space. `None` for a scheduler of release 0.2.0, which always deletes them early.
         pub reclaims_early: Option<bool> => "reclaimsEarly",
+        /// Whether a volume that `POST /v2/volumes/attach` replaces stays until a user wipes it.
+        /// False for a scheduler before release 0.4.0, which also has no operations.
+        pub keeps_replaced: bool => "keepsReplaced",
         pub volumes: Vec<Volume> => "volumes",
         pub deleting: Vec<Deletion> => "deleting",
     }
@@ -169,4 +172,10 @@ report! {
         pub requested: bool => "requested",
         pub failure: Option<String> => "failure",
     }
+}
+
+/// The backups in the response to `GET /v2/backups`.
+#[derive(Debug, Deserialize)]
+pub struct Backups {
+    pub backups: Vec<Backup>,
 }

@@ -23,6 +23,8 @@ pub struct Volumes {
     pub keep_seconds: f64,
     /// See [`storage::Listed::reclaims_early`].
     pub reclaims_early: Option<bool>,
+    /// See [`storage::Listed::keeps_replaced`].
+    pub keeps_replaced: bool,
     pub volumes: Vec<Volume>,
 }
 
@@ -47,6 +49,7 @@ impl From<storage::Listed> for Volumes {
         Volumes {
             keep_seconds: listed.keep_seconds as f64,
             reclaims_early: listed.reclaims_early,
+            keeps_replaced: listed.keeps_replaced,
             volumes: listed.volumes.into_iter().map(volume).collect(),
         }
     }
@@ -156,6 +159,19 @@ pub struct AppsWithAlerts {
 }
 
 impl Volume {
+    /// Whether the volume belongs to an instance of its app.
+    #[must_use]
+    pub fn is_attached(&self) -> bool {
+        matches!(&*self.state, "used" | "idle")
+    }
+
+    /// Whether the volume was detached from its app, and a user can recover or delete it. After a
+    /// rescue, the choice among `unknown` volumes needs the command line.
+    #[must_use]
+    pub fn is_recoverable(&self) -> bool {
+        matches!(&*self.state, "kept" | "replaced")
+    }
+
     /// Describes the volume for display, such as `data (39 of 100 MiB used) on host-7`.
     #[must_use]
     pub fn text(&self) -> String {

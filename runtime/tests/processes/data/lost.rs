@@ -139,7 +139,7 @@ fn a_volume_that_is_replaced_while_its_host_is_only_disconnected_does_not_expire
     (site.cluster).says(&["volumes", "restore", "/db", &file, &other, "--yes"]);
     (site.cluster).says(&["mark-gone", &site.ip(db.host), "--yes"]);
     site.until_output(&["volumes"], " lost ");
-    assert!(preview.contains("It is kept for 7 days"), "{preview}");
+    assert!(preview.contains("is kept until you wipe it"), "{preview}");
 }
 
 #[test]
@@ -158,6 +158,8 @@ fn take_back_warns_if_no_instance_uses_the_recovered_volume() {
         let replace = format!("--replace={}", replaced["id"].as_str().unwrap());
         (site.cluster).says(&["volumes", "take-back", &first.id, &replace, consent])
     };
+    assert!(site.output(&["volumes"]).contains("does not expire"));
+    assert!(take_back("used", "--dry-run").contains("is kept until you wipe it"));
     assert!(take_back("idle", "--dry-run").contains("stays IDLE"));
     assert!(!take_back("used", "--dry-run").contains("stays IDLE"));
     assert!(take_back("idle", "--yes").contains("is idle: /db runs on other data"));
@@ -256,7 +258,7 @@ fn a_volume_outlives_a_teardown_and_its_wipe_is_recorded() {
 fn a_confirmation_says_whether_a_replaced_volume_can_be_deleted_early() {
     // Start the scheduler without a setting for early deletion, as in a cluster that was created by
     // an earlier release.
-    let cluster = Cluster::pair(&[], &["--resources=cpus:1;mem:256;disk:99"]);
+    let mut cluster = Cluster::pair(&[], &["--resources=cpus:1;mem:256;disk:99"]);
     let service = cluster.service(&["--mesos_role=db"]);
     let app = json!({
         "id": "/db", "cmd": "exec sleep 9999", "cpus": 0.1, "mem": 32,
@@ -271,6 +273,10 @@ fn a_confirmation_says_whether_a_replaced_volume_can_be_deleted_early() {
         saved.status.success().then_some(())
     });
     let preview = cluster.says(0, &["volumes", "restore", "/db", &file, "--dry-run"]);
+    assert!(preview.contains("is kept until you wipe it"), "{preview}");
+    cluster.add_agent(&["--resources=cpus:1;mem:256;disk:99"]);
+    let to = &cluster.agents[1].api.0;
+    let preview = cluster.says(0, &["volumes", "move", "/db", "--to", to, "--dry-run"]);
     let warning = "is deleted earlier if an app needs its disk space";
     assert!(preview.contains(warning), "{preview}");
 }

@@ -80,6 +80,64 @@ fn a_recovery_says_when_the_replaced_volume_can_be_deleted() {
     assert!(page.contains("or earlier if an app needs"), "{page}");
 }
 
+/// A scheduler that has a backup of /shop/db, and that has started the operation `started`.
+fn with_operations(call: &Call, started: &str) -> Reply {
+    let backup = json!({ "id": "b-1", "appId": "/shop/db", "volumeId": "v-1", "takenAt": 0 });
+    let body = match (call.method, &*call.path) {
+        (_, "/v2/backups") => json!({ "backups": [backup], "volumes": [] }),
+        (_, "/v2/operations?dryRun=true") => json!({
+            "agentId": "a-2", "agentName": "two", "backup": backup,
+            "volumes": [{ "hasInstance": true, "replaces": { "id": "v-1", "host": "one" } }],
+            "warnings": [{ "kind": "several-lost", "count": 2 }, { "kind": "of a later release" }],
+        }),
+        ("POST", _) => serde_json::from_str(&call.body).unwrap(),
+        (_, path) if path.strip_prefix("/v2/operations/") == Some(started) => json!({}),
+        _ => return sample::reply(call),
+    };
+    Reply {
+        status: 200,
+        total: None,
+        body: body.to_string().into(),
+    }
+}
+
+#[test]
+fn a_volume_is_moved_or_restored_as_previewed_and_only_once() {
+    let cluster = sample::cluster(Size::Well);
+    let send = |asked: TestRequest<'_>, started: &str| {
+        exchange(asked, &cluster, |call| with_operations(call, started))
+    };
+    let app = text(&send(TestRequest::get("/ui/apps/shop%2Fdb"), "").0);
+    let agent = &cluster.agents().values().next().unwrap().hostname;
+    for (act, fields, effect) in [
+        ("move", format!("agent={agent}"), "Its instance is stopped"),
+        ("restore", "backup=&agent=".into(), "kept until you wipe"),
+    ] {
+        let button = format!("/ui/change?do={act}-volume&app=%2Fshop%2Fdb&volume=v-1&step=choose");
+        assert!(app.contains(&button.replace('&', "&amp;")), "{app}");
+        let choice = send(TestRequest::get(&button), "").0;
+        crate::crawl::check(&button, &choice);
+        assert_eq!(text(&choice).contains("db FILE"), act == "restore");
+        let form = hidden(&choice) + &fields;
+        let (preview, calls) = send(TestRequest::post("/ui/change", &form), "");
+        let page = text(&preview);
+        assert!(page.contains(effect) && page.contains("lost 2"), "{page}");
+        assert_eq!(calls, []);
+
+        let form = hidden(&preview);
+        let (done, calls) = send(TestRequest::post("/ui/change", &form), "");
+        let start: Value = serde_json::from_str(&calls[0].body).unwrap();
+        assert_eq!(start["agentId"], "a-2");
+        assert_eq!(start["backupId"] == "b-1", act == "restore");
+        let id = start["id"].as_str().unwrap();
+        let again = send(TestRequest::post("/ui/change", &form), id).0;
+        for response in [done, again] {
+            let page = format!("/ui/operations/{id}");
+            assert_eq!(response.header("location"), Some(&*page));
+        }
+    }
+}
+
 #[test]
 fn kept_volumes_are_taken_back_or_deleted_together() {
     let list = text(&send(TestRequest::get("/ui/apps")).0);

@@ -10,8 +10,8 @@ use crate::table::{Cell, Head, Table};
 use crate::text::{Tone, bytes, command, counted, json_line};
 use clap::Args;
 use serde::Deserialize;
-use std::collections::BTreeMap;
 use std::path::PathBuf;
+use tepui_api::change::data::Warning;
 use tepui_api::schedulers::storage::{BackupStatus, SHORT_ID};
 use tepui_api::time::{Moment, span};
 
@@ -110,41 +110,7 @@ impl Backups {
         }
         let earlier = (self.of_app(app)).filter(|one| !self.is_of_attached_volume(one));
         let newest = earlier.max_by_key(|one| one.taken_at)?;
-        Some(format!(
-            "This is a backup of the current volume of {app}. If that has started empty, `{}` \
-             restores the data of an earlier volume ({}).",
-            command(&["volumes", "restore", app, "--backup", &newest.short_id()]),
-            newest.age(now)
-        ))
-    }
-
-    /// For each app with backups on an agent, what remains without that agent.
-    fn stored_on(&self, agent_id: &str) -> Vec<String> {
-        let mut by_app: BTreeMap<&str, Vec<&Backup>> = BTreeMap::new();
-        for backup in &self.backups {
-            if backup.agent_id == agent_id && !backup.is_deleted() {
-                by_app.entry(&backup.app_id).or_default().push(backup);
-            }
-        }
-        let mut lines = Vec::new();
-        for (app, here) in by_app {
-            let is_elsewhere = |one: &&Backup| one.agent_id != agent_id && one.state == "available";
-            let others = Vec::from_iter(self.of_app(app).filter(is_elsewhere));
-            let has_last_of_volume = here.iter().any(|one| {
-                self.is_of_attached_volume(one)
-                    && others.iter().all(|other| other.volume_id != one.volume_id)
-            });
-            let rest = match others.len() {
-                0 => String::from("NO other host has one"),
-                _ if has_last_of_volume => {
-                    String::from("For a volume in use, NO other host has one")
-                }
-                count => format!("Other hosts have {count}"),
-            };
-            let count = counted(here.len(), "backups");
-            lines.push(format!("It stores {count} of {app}. {rest}."));
-        }
-        lines
+        Warning::earlier_data(newest).text(app, now)
     }
 
     /// Where a backup can be downloaded. If it cannot, the failure names the next older one.
@@ -294,19 +260,6 @@ pub fn name_remaining(session: &mut Session<'_, '_>, service: &mut Service, app:
     }
 }
 
-/// Describes the backups on an agent, for the preview of its removal. Schedulers that cannot list
-/// backups are skipped.
-pub fn backups_on(session: &mut Session<'_, '_>, agent_id: &str) -> Vec<String> {
-    let mut lines = Vec::new();
-    for mut service in Service::all(session).unwrap_or_default() {
-        let Ok(all) = Backups::read(session, &mut service) else {
-            continue;
-        };
-        lines.extend(all.stored_on(agent_id));
-    }
-    lines
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -341,7 +294,5 @@ mod tests {
         let advice = all.earlier_data(&all.backups[0], Moment(0)).unwrap();
         assert!(advice.contains("--backup old"), "{advice}");
         assert_eq!(all.earlier_data(&all.backups[1], Moment(0)), None);
-        assert!(all.stored_on("a")[0].ends_with("NO other host has one."));
-        assert!(all.stored_on("b")[0].ends_with("Other hosts have 1."));
     }
 }

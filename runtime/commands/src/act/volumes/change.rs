@@ -1,39 +1,35 @@
 //! Shared code of the commands that change volumes.
 
 mod backups;
-mod checks;
-mod cleanup;
-mod copy;
+mod client_side;
 mod decide;
-mod record;
+mod operation;
 mod waiter;
 
-pub use backups::Choices;
+pub use operation::Choices;
 
 use super::{Steps, Volume, attached, read, several};
-use crate::act::Consent;
-use crate::act::service::{Service, advised, app_path, consents, failed};
-use crate::failure::Failure;
+use crate::act::service::{Service, advised, app_path, failed};
+use crate::failure::{Failure, code};
 use crate::session::{Session, encoded};
-use crate::text::counted;
-use checks::{is_absent, state_in_words};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::ops::ControlFlow::{Break, Continue};
-use tepui_api::act::Preview;
+use tepui_api::change::data::{Replaced, Warning};
 use tepui_api::model::AgentState;
 use tepui_api::schedulers::App;
 use tepui_api::schedulers::storage::Listed;
+use tepui_api::view::{AgentDetail, AgentRow};
 use waiter::Waiter;
-
-const DAY_SECONDS: u64 = 24 * 3600;
 
 pub struct Changer<'c, 'a, 'w> {
     pub session: &'c mut Session<'a, 'w>,
     pub service: Service,
     /// All volumes, as listed when the command started.
     pub all: &'c [Volume],
+    /// The response that contains `all`.
+    pub listed: &'c Listed,
 }
 
 fn read_app(
@@ -49,51 +45,27 @@ fn read_app(
     Ok(service.get::<AppResponse>(session, &path)?.app)
 }
 
-fn scale(
-    session: &mut Session<'_, '_>,
-    service: &mut Service,
-    app: &str,
-    instances: u32,
-) -> Result<(), Failure> {
-    // Use `force`, because the deployment from this command's previous step may still be running.
-    let path = format!("{}?force=true", app_path(app));
-    let change = json!({ "instances": instances });
-    service.call(session, "PUT", &path, &change).map(drop)
-}
-
 fn ids<'v>(volumes: &[&'v Volume]) -> Vec<&'v str> {
     volumes.iter().map(|one| one.id.as_str()).collect()
 }
 
-/// Describes how long a replaced volume is retained, given the response to `GET /v2/volumes`. The
-/// text follows the volume's name.
-fn retention(listed: &Listed) -> String {
-    let days = listed.keep_seconds / DAY_SECONDS;
-    let time = counted(days.max(1) as usize, "days");
-    // An older scheduler lacks this field, and always deletes retained volumes early when their
-    // space is needed.
-    let exception = match listed.reclaims_early {
-        Some(false) => "",
-        Some(true) | None => ", but is deleted earlier if an app needs its disk space",
-    };
-    format!("is kept for {time}{exception}. Until then, `tepui volumes undelete` recovers it.")
+/// Whether an agent is unreachable or no longer in the cluster.
+fn is_absent(agent: Option<&AgentRow>) -> bool {
+    agent.is_none_or(|agent| {
+        agent.state.is_away() || matches!(agent.state, AgentState::Down | AgentState::Gone)
+    })
+}
+
+/// Describes an agent's state, in words that can follow "is".
+fn state_in_words(agent: Option<&AgentRow>) -> String {
+    match agent {
+        Some(agent) if agent.state == AgentState::DiskFull => "out of disk space".into(),
+        Some(agent) => agent.state.word().to_lowercase(),
+        None => "no longer in the cluster".into(),
+    }
 }
 
 impl<'c> Changer<'c, '_, '_> {
-    fn agrees(
-        &mut self,
-        title: String,
-        effects: Vec<String>,
-        consent: Consent,
-    ) -> Result<bool, Failure> {
-        let preview = Preview {
-            title,
-            effects,
-            ..Preview::default()
-        };
-        consents(self.session, &preview, consent)
-    }
-
     fn call(&mut self, method: &str, path: &str, body: &Value) -> Result<Value, Failure> {
         let answer = self.service.call(self.session, method, path, body)?;
         self.session.parsed(&answer)
@@ -104,70 +76,44 @@ impl<'c> Changer<'c, '_, '_> {
         self.session.hint(format_args!("{text}"));
     }
 
-    fn how_it_is_kept(&mut self) -> Result<String, Failure> {
-        Ok(retention(&self.service.get(self.session, "/v2/volumes")?))
+    /// Looks up an agent. Returns `None` if the masters do not list it.
+    fn agent(&mut self, id: &str) -> Result<Option<AgentRow>, Failure> {
+        let path = format!("agents/{}", encoded(id));
+        match self.session.view::<AgentDetail>(&path) {
+            Ok(detail) => Ok(Some(detail.row)),
+            Err(failure) if failure.code == code::MISSING => Ok(None),
+            Err(failure) => Err(failure),
+        }
     }
 
-    /// Describes the volumes that will be replaced, for the confirmation prompt.
-    fn replacing(&mut self, volumes: &[&Volume]) -> Result<Vec<String>, Failure> {
-        let for_a_time = self.how_it_is_kept()?;
-        let mut effects = Vec::new();
-        for volume in volumes {
-            let id = &volume.id;
-            let place = volume.place();
-            let is_unknown = |one: &Volume| one.app_id == volume.app_id && one.state == "unknown";
-            let agent = self.agent(&volume.agent_id)?;
-            let is_disconnected =
-                (agent.as_ref()).is_some_and(|agent| agent.state == AgentState::Disconnected);
-            let kept = if self.all.iter().any(is_unknown) {
-                String::from("It is kept until you wipe it.")
-            } else if is_disconnected && volume.task_id.is_none() {
-                // The master may still offer this volume, which the scheduler takes as a sign that
-                // its host is alive.
-                format!(
-                    "It {for_a_time} Its host does not respond: to be sure that the volume never \
-                     expires, run `tepui volumes set-aside {id}` afterwards."
-                )
-            } else if is_absent(agent.as_ref()) {
-                format!(
-                    "If its host is still down at that moment, and stays down until it counts as \
-                     unreachable, the volume is kept until you wipe it. Otherwise it {for_a_time}"
-                )
-            } else {
-                format!("It {for_a_time}")
-            };
-            effects.push(format!("The volume {id} on {place} is replaced. {kept}"));
-            if volume.task_id.is_none() {
-                effects.extend(self.surplus_warning(volume));
-                continue;
-            }
-            if is_absent(agent.as_ref()) {
-                effects.push(format!(
-                    "{place} is {}. The new task starts once that agent is marked unreachable. \
-                     If the old task is still running, it stops only when the agent returns.",
-                    state_in_words(agent.as_ref())
-                ));
-            } else {
-                effects.push("Its task is stopped.".into());
-            }
-        }
-        Ok(effects)
+    /// Describes a volume that `POST /v2/volumes/attach` will replace.
+    fn describe(&mut self, volume: &Volume) -> Result<Replaced, Failure> {
+        let agent = self.agent(&volume.agent_id)?;
+        let is_unknown = |one: &Volume| one.app_id == volume.app_id && one.state == "unknown";
+        let expires = !self.listed.keeps_replaced && !self.all.iter().any(is_unknown);
+        Ok(Replaced {
+            id: volume.id.clone(),
+            host: volume.place(),
+            agent_port: None,
+            has_task: volume.task_id.is_some(),
+            absence: is_absent(agent.as_ref()).then(|| state_in_words(agent.as_ref())),
+            keep_seconds: expires.then_some(self.listed.keep_seconds),
+            // A scheduler of release 0.2.0 lacks this field, and always deletes volumes early.
+            reclaims_early: self.listed.reclaims_early != Some(false),
+        })
     }
 
     /// Warns that no instance may start on the volume that replaces an `idle` one, if the app has
     /// more volumes than it needs.
-    fn surplus_warning(&mut self, idle: &Volume) -> Option<String> {
-        let app = &idle.app_id;
+    fn surplus_warning(&mut self, replaced: &Volume) -> Option<Warning> {
+        if replaced.task_id.is_some() {
+            return None;
+        }
+        let app = &replaced.app_id;
         let found = read_app(self.session, &mut self.service, app).ok()?;
         // A suspended app resumes on its first volume.
         let needed = found.instances.max(1) as usize;
-        (attached(self.all, app).len() > needed).then(|| {
-            format!(
-                "{app} has more volumes than instances. If {} is a surplus one, its replacement \
-                 stays IDLE too, and {app} runs on its other data.",
-                idle.id
-            )
-        })
+        (attached(self.all, app).len() > needed).then(|| Warning::may_stay_idle(&replaced.id))
     }
 
     /// Selects the volumes of `app` that `count` new volumes replace: those named by the user, or
@@ -261,16 +207,6 @@ impl<'c> Changer<'c, '_, '_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_confirmation_promises_a_keep_time_only_if_it_holds() {
-        let retention = |json: &Value| retention(&Listed::deserialize(json).unwrap());
-        let early = "is kept for 1 day, but is deleted earlier if an app needs its disk space. ";
-        assert!(retention(&json!({ "keepSeconds": 0 })).starts_with(early));
-        assert!(retention(&json!({ "keepSeconds": 60, "reclaimsEarly": true })).starts_with(early));
-        let week = json!({ "keepSeconds": 7 * DAY_SECONDS, "reclaimsEarly": false });
-        assert!(retention(&week).starts_with("is kept for 7 days. "));
-    }
 
     #[test]
     fn unknown_states_count_as_kept() {

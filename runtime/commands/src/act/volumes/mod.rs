@@ -4,10 +4,8 @@ mod backups;
 mod change;
 mod transfer;
 
-pub use backups::backups_on;
-
 use super::Consent;
-use super::service::{Service, absolute, failed};
+use super::service::{Service, absolute};
 use crate::contexts::To;
 use crate::failure::Failure;
 use crate::find::short;
@@ -22,9 +20,6 @@ use std::time::Duration;
 use tepui_api::query::LIMIT_MAX;
 use tepui_api::schedulers::storage::{Deletion, Listed, Volume};
 use tepui_api::view::AgentRow;
-
-/// How many volumes the preview of a host's removal names for each scheduler.
-const DETACHED_NAMED: usize = 10;
 
 /// Flags of `tepui volumes`.
 #[derive(Clone, Debug, Args)]
@@ -225,35 +220,6 @@ pub fn name_others(session: &mut Session<'_, '_>, framework: Option<&str>, app: 
     }
 }
 
-/// Describes the volumes on an agent that no instance uses, for the preview of its removal.
-/// Schedulers that cannot list volumes are skipped.
-pub fn detached_on(session: &mut Session<'_, '_>, agent_id: &str) -> Vec<String> {
-    let mut lines = Vec::new();
-    for mut service in Service::all(session).unwrap_or_default() {
-        let all = read(session, &mut service).unwrap_or_default();
-        lines.extend(describe_detached(&all, agent_id));
-    }
-    lines
-}
-
-fn describe_detached(all: &[Volume], agent_id: &str) -> Vec<String> {
-    let has_data = |one: &&Volume| {
-        one.agent_id == agent_id && matches!(&*one.state, "kept" | "replaced" | "lost" | "unknown")
-    };
-    let found = Vec::from_iter(all.iter().filter(has_data));
-    let describe = |one: &&Volume| {
-        format!(
-            "An earlier volume of {} stays on its disk ({}). It may have data that no backup has.",
-            one.app_id, one.id
-        )
-    };
-    let mut lines = Vec::from_iter(found.iter().take(DETACHED_NAMED).map(describe));
-    if found.len() > DETACHED_NAMED {
-        lines.push(String::from("`tepui volumes` lists the others."));
-    }
-    lines
-}
-
 /// The volumes of an app's instances.
 fn attached<'v>(all: &'v [Volume], app: &str) -> Vec<&'v Volume> {
     let is_own = |one: &&Volume| one.app_id == app && one.is_attached();
@@ -309,70 +275,49 @@ fn several(app: &str, advice: &str) -> Failure {
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
     let mut service = Service::named(session, flags.framework.as_deref())?;
-    let Listed {
-        volumes: all,
-        deleting,
-        ..
-    } = service.get(session, "/v2/volumes")?;
+    let listed: Listed = service.get(session, "/v2/volumes")?;
     let Some(verb) = &flags.verb else {
-        list(session, all, flags)?;
-        name_deletions(session, &deleting, flags);
+        list(session, listed.volumes, flags)?;
+        name_deletions(session, &listed.deleting, flags);
         return Ok(());
     };
+    let all = &listed.volumes;
     let mut at = change::Changer {
         session,
         service,
-        all: &all,
+        all,
+        listed: &listed,
     };
     match verb {
-        Verb::Save(flags) => transfer::save(at.session, &at.service, &all, flags),
+        Verb::Save(flags) => transfer::save(at.session, &at.service, all, flags),
         Verb::Restore {
             app,
-            file: None,
+            file,
             backup,
             agent,
             replace,
             steps,
         } => {
             let choices = change::Choices {
+                file: file.as_deref(),
                 backup: backup.as_deref(),
                 agent: agent.as_deref(),
                 replace: replace.as_deref(),
             };
-            at.restore_backup(&absolute(app), &choices, *steps)
+            at.restore(&absolute(app), &choices, *steps)
         }
-        Verb::Restore {
-            app,
-            file: Some(file),
-            backup: _,
-            agent,
-            replace,
-            steps,
-        } => at.restore(
-            &absolute(app),
-            file,
-            agent.as_deref(),
-            replace.as_slice(),
-            *steps,
-        ),
         Verb::TakeBack {
             name,
             replace,
             steps,
         } => at.take_back(name, replace, *steps),
-        Verb::Move { name, agent, steps } => match one(&all, name)? {
-            volume if volume.is_attached() => at.relocate(volume, agent, *steps),
-            volume => Err(failed(format!(
-                "{} is {}: only a volume that is attached to an instance can be moved",
-                volume.id, volume.state
-            ))),
-        },
-        Verb::SetAside { id, consent } => at.set_aside(by_id(&all, id)?, *consent),
+        Verb::Move { name, agent, steps } => at.relocate(name, agent, *steps),
+        Verb::SetAside { id, consent } => at.set_aside(by_id(all, id)?, *consent),
         Verb::Backups(flags) => backups::list(at.session, &mut at.service, flags),
         Verb::Backup { app, timeout } => at.back_up(&absolute(app), *timeout),
-        Verb::SaveBackup(flags) => backups::save(at.session, &mut at.service, &all, flags),
+        Verb::SaveBackup(flags) => backups::save(at.session, &mut at.service, all, flags),
         Verb::WipeBackup { name, all, consent } => at.wipe_backups(name, *all, *consent),
-        Verb::Wipe { id, consent } => at.wipe(by_id(&all, id)?, *consent),
+        Verb::Wipe { id, consent } => at.wipe(by_id(all, id)?, *consent),
     }
 }
 
@@ -425,25 +370,13 @@ fn list(session: &mut Session<'_, '_>, mut all: Vec<Volume>, flags: &Flags) -> R
         texts.push(id);
         Vec::from_iter(texts.into_iter().map(|text| Cell::new(text, tone)))
     });
-    Ok(table.write(session.around.out, rows.collect())?)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use serde_json::json;
-
-    #[test]
-    fn the_removal_of_a_host_names_the_volume_that_a_restore_has_left_there() {
-        let volume = |id: &str, state: &str, agent: &str| {
-            let volume = json!({
-                "id": id, "appId": "/db", "state": state, "agentId": agent, "role": "r",
-                "paths": [],
-            });
-            serde_json::from_value::<Volume>(volume).unwrap()
-        };
-        let all = [volume("db.1", "lost", "S1"), volume("db.2", "used", "S2")];
-        assert!(describe_detached(&all, "S1")[0].contains("of /db stays on its disk (db.1)"));
-        assert!(describe_detached(&all, "S2").is_empty());
+    table.write(session.around.out, rows.collect())?;
+    if (all.iter()).any(|one| one.state == "replaced" && one.kept_until.is_none()) {
+        session.hint(format_args!(
+            "A replaced volume without a time in KEPT UNTIL does not expire. It may have data that \
+             its app lacks: `tepui volumes undelete ID` recovers it, and `tepui volumes wipe ID` \
+             deletes it."
+        ));
     }
+    Ok(())
 }

@@ -1,7 +1,7 @@
 //! Moves and restores of volumes that are refused or interrupted, or whose host is dead.
 
 use crate::schedulers::pages::file;
-use crate::support::cluster::Cluster;
+use crate::support::cluster::{Cluster, leader_of};
 use crate::support::needs::is_root;
 use crate::support::{Running, tepui, until};
 use flate2::Compression;
@@ -11,6 +11,11 @@ use serde_json::{Value, json};
 use std::fs;
 use std::io::Write;
 use tepui_testkit::node::Node;
+
+/// Makes a node act as one of release 0.3.0, so that commands take each step themselves.
+const CLIENT_SIDE: &[&str] = &["--wire_version=7"];
+
+const SERVICE_FLAGS: [&str; 2] = ["--mesos_role=services", "--task_min_uptime=0"];
 
 /// The app `/db` on the first of two agents. Each agent has space for only one copy of its volume.
 struct Site {
@@ -23,8 +28,7 @@ impl Site {
         let mut cluster = Cluster::with_masters(1, master_flags);
         let resources = "--resources=cpus:2;mem:256;disk:200";
         cluster.add_agent(&[resources, "--attributes=kind:db"]);
-        let flags = ["--mesos_role=services", "--task_min_uptime=0"];
-        let service = cluster.service(&flags);
+        let service = cluster.service(&SERVICE_FLAGS);
         (cluster.masters[0].api).until("/tepui/v1/apps", "the scheduler is found", |_| true);
         // The task does not end while the file `hold` exists. It counts its starts in the volume.
         let directory = cluster.directory().display();
@@ -88,17 +92,27 @@ impl Site {
         assert_eq!(self.states(), states);
     }
 
-    /// Starts a move to the second agent, and pauses that agent so that the copy cannot end.
-    fn begin_move(&self) -> Running {
-        let hold = self.cluster.path("hold");
-        fs::write(&hold, "").unwrap();
+    fn operations(&self) -> Vec<Value> {
+        let listed = self.service.api.get("/v2/operations").json();
+        listed["operations"].as_array().cloned().unwrap_or_default()
+    }
+
+    fn start_command(&self, log: &str) -> Running {
         let mut command = tepui();
         command.env("XDG_CONFIG_HOME", self.cluster.directory());
         command.args(["volumes", &self.cluster.master_flag(), "move", "db"]);
         command.args(["--to", self.agent(1), "--yes"]);
-        let moving = Running::start(&mut command, &self.cluster.path("move.log"));
-        until("the app is scaled down", || {
-            (self.app()["instances"] == 0).then_some(())
+        Running::start(&mut command, &self.cluster.path(log))
+    }
+
+    /// Starts a move to the second agent, and pauses that agent so that the copy cannot end.
+    fn begin_move(&self) -> Running {
+        let hold = self.cluster.path("hold");
+        fs::write(&hold, "").unwrap();
+        let moving = self.start_command("move.log");
+        until("the task is being stopped", || {
+            let is_scaled_down = self.app()["instances"] == 0;
+            (is_scaled_down || self.operations().iter().any(is_stopping)).then_some(())
         });
         self.cluster.agents[1].signal(Signal::SIGSTOP);
         fs::remove_file(hold).unwrap();
@@ -119,12 +133,80 @@ impl Site {
     }
 }
 
+fn is_stopping(operation: &Value) -> bool {
+    operation["phase"] == "stopping" && operation["result"].is_null()
+}
+
+#[test]
+fn a_move_continues_without_its_client_and_under_a_new_leader() {
+    if !is_root() {
+        return;
+    }
+    let mut site = Site::start(&[]);
+    site.end_move(site.begin_move(), Signal::SIGINT);
+    site.until_starts(2);
+    assert_eq!(site.states(), ["used"]);
+
+    let mut successor = site.cluster.service(&SERVICE_FLAGS);
+    let mut moving = site.begin_move();
+    moving.signal(Signal::SIGKILL);
+    moving.child.wait().unwrap();
+    std::mem::swap(&mut site.service, &mut successor);
+    successor.kill();
+    leader_of(std::slice::from_ref(&site.service));
+    (site.cluster.masters[0].api).until("/tepui/v1/apps", "the new leader is found", |_| true);
+    let mut repeated = site.start_command("repeated.log");
+    until("the repeated command finds the operation", || {
+        repeated
+            .log_text()
+            .contains("already running")
+            .then_some(())
+    });
+    site.cluster.agents[1].signal(Signal::SIGCONT);
+    let status = repeated.child.wait().unwrap();
+    let log = repeated.log_text();
+    assert!(status.success() && log.contains("Moved the"), "{log}");
+    site.until_starts(3);
+    assert_eq!(site.states(), ["replaced", "used"]);
+    assert_eq!(site.operations().len(), 2);
+}
+
+#[test]
+fn an_operation_first_cleans_up_after_a_killed_command_of_the_previous_release() {
+    if !is_root() {
+        return;
+    }
+    let mut site = Site::start(&[]);
+    (site.cluster).add_agent(CLIENT_SIDE);
+    until("the scheduler refuses operations", || {
+        let order = json!({ "kind": "restore", "appId": "/db" });
+        let answer = (site.service.api).post("/v2/operations?dryRun=true", &order);
+        (answer.json()["reason"] == "unsupported").then_some(())
+    });
+    site.end_move(site.begin_move(), Signal::SIGKILL);
+    assert_eq!(site.states(), ["idle", "spare"]);
+    let previous = site.agent(2).to_owned();
+    site.cluster.agents[2].kill();
+    site.cluster.says(0, &["mark-gone", &previous, "--yes"]);
+    let repeat = ["volumes", "move", "db", "--to", site.agent(1)];
+    until("the preview is that of the cleanup", || {
+        let preview = site.cluster.run(0, &[&repeat[..], &["--dry-run"]].concat());
+        preview.stdout.starts_with(b"Would clean up").then_some(())
+    });
+    site.cluster.says(0, &[&repeat[..], &["--yes"]].concat());
+    assert_eq!(site.states(), ["replaced", "used"]);
+    assert_eq!(site.app()["tasksRunning"], 1);
+    assert_eq!(site.operations().len(), 1);
+    let records = fs::read_dir(site.cluster.path("tepui")).unwrap();
+    assert_eq!(records.count(), 0);
+}
+
 #[test]
 fn an_interrupted_move_wipes_its_spare_and_starts_the_app() {
     if !is_root() {
         return;
     }
-    let site = Site::start(&[]);
+    let site = Site::start(CLIENT_SIDE);
     let signals = [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP];
     for (signal, starts) in signals.into_iter().zip(2..) {
         site.end_move(site.begin_move(), signal);
@@ -139,7 +221,7 @@ fn a_killed_move_can_be_repeated() {
     if !is_root() {
         return;
     }
-    let site = Site::start(&[]);
+    let site = Site::start(CLIENT_SIDE);
     let repeat = ["volumes", "move", "db", "--to", site.agent(1), "--yes"];
     let moving = site.begin_move();
     // While the first command is still running, a second command must not wipe its spare volume.
@@ -168,7 +250,7 @@ fn a_spare_stays_while_it_may_be_the_only_copy() {
     if !is_root() {
         return;
     }
-    let mut site = Site::start(&[]);
+    let mut site = Site::start(CLIENT_SIDE);
     let saved = site.cluster.path("db.tar").display().to_string();
     (site.cluster).says(0, &["volumes", "save", "db", &saved, "--live"]);
     site.end_move(site.begin_move(), Signal::SIGKILL);

@@ -15,6 +15,7 @@ use tepui_api::schedulers::volumes::{Removal, Volumes};
 use tepui_api::schedulers::{self, Api, App, AppDetail, Deployment, Rows, StepApp, Wanted};
 use tepui_api::schedulers::{Connection, FailedDeployment, Failure, Instance, short_version};
 use tepui_api::text::{ended, shortened};
+use tepui_api::view::OperationRow;
 use tepui_api::{Context, Response, Stop};
 use tepui_usage_history::{AppUsage, Range};
 
@@ -43,6 +44,7 @@ struct Page<'a> {
     view: &'a AppDetail,
     buttons: Vec<Button>,
     may_change: bool,
+    operations: Vec<OperationRow>,
     /// `None` if the scheduler reports no usage.
     graphs: Option<Graphs<'a>>,
     /// The id of the task whose graphs the user has chosen. Empty for the whole app.
@@ -137,6 +139,21 @@ impl Links<'_> {
         let buttons = [("Recover…", "take-back"), ("Delete…", "delete-volumes")];
         let buttons = buttons.map(|(label, act)| {
             let parameters = [("do", act), ("app", app), ("volumes", ids)];
+            self.button(label, Verb::ManageData, &object, &["change"], &parameters)
+        });
+        buttons.into()
+    }
+
+    fn of_attached_volume(&self, app: &str, id: &str) -> Vec<Button> {
+        let object = Object::App(app.to_string());
+        let buttons = [("Move…", "move-volume"), ("Restore…", "restore-volume")];
+        let buttons = buttons.map(|(label, act)| {
+            let parameters = [
+                ("do", act),
+                ("app", app),
+                ("volume", id),
+                ("step", "choose"),
+            ];
             self.button(label, Verb::ManageData, &object, &["change"], &parameters)
         });
         buttons.into()
@@ -311,7 +328,15 @@ pub fn one(context: &Context<'_>) -> Result<Response, Stop> {
     let to = &mut Connection::selected(context, Api::Marathon)?;
     let period = period(context);
     let range = period.map(|period| period.range);
-    let (mut view, usage) = app_with_usage(to, context.name(0), range)?;
+    let app = app_with_usage(to, context.name(0), range);
+    let operations = schedulers::operations::of_app(to, context.name(0));
+    let ((mut view, usage), operations) = match (app, operations) {
+        (Err(Stop::Calls(mut first)), Err(Stop::Calls(second))) => {
+            first.calls.extend(second.calls);
+            return Err(Stop::Calls(first));
+        }
+        (app, operations) => (app?, operations?),
+    };
     apps::complete(to, &mut view)?;
     let links = Links::new(context, &view.scheduler);
     let id = view.app.id.as_str();
@@ -343,6 +368,7 @@ pub fn one(context: &Context<'_>) -> Result<Response, Stop> {
         links,
         view: &view,
         buttons,
+        operations,
         may_change: context.may(Verb::UpdateApps, &object),
     })
 }

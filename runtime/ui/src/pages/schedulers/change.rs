@@ -1,13 +1,14 @@
 //! Forms for changes to apps and jobs. The first request shows a preview, and the second applies
 //! the change.
 
-use super::{Links, exact, sentence};
+use super::{Links, exact, sentence, volumes};
 use crate::html as h;
 use crate::pages::{Frame, html};
 use askama::Template;
 use serde_json::Value;
 use tepui_api::act::Preview;
 use tepui_api::change::Change;
+use tepui_api::rights::Verb;
 use tepui_api::routes::change::{ChangeRequest, Changed, apply};
 use tepui_api::schedulers::Connection;
 use tepui_api::{Context, Refusal, Response, Stop};
@@ -23,16 +24,29 @@ struct Form<'a> {
 }
 
 pub fn change(context: &Context<'_>) -> Result<Response, Stop> {
+    if context.parameters.get("step") == "choose" {
+        return volumes::choose(context);
+    }
     let request = ChangeRequest::of_form(context)?;
     let change = &request.change;
     let result = apply(context, &request);
     let scheduler = || Connection::selected(context, change.api());
     let (status, preview, problem) = match result {
-        Ok(Changed::Planned(planned)) => (200, planned.preview, None),
+        Ok(Changed::Planned(mut planned)) => {
+            // The hints about a definition are on the page of its editor.
+            if change.verb() == Verb::ManageData {
+                planned.preview.effects.append(&mut planned.hints);
+            }
+            (200, planned.preview, None)
+        }
         Err(Stop::Refused(Refusal::Unconfirmed(mismatch, preview))) => {
             (mismatch.code().status(), *preview, Some(mismatch.text()))
         }
-        Ok(Changed::Done(_)) => {
+        Ok(Changed::Done(done)) => {
+            if let Some(id) = &done.operation {
+                let page = scheduler()?.scheduler().link(&["operations", id], &[]);
+                return Ok(Response::redirect(page));
+            }
             let is_gone = matches!(change, Change::Destroy { .. } | Change::DeleteJob { .. });
             let address = change.page(scheduler()?.scheduler(), is_gone);
             return Ok(Response::redirect(address));
@@ -41,7 +55,10 @@ pub fn change(context: &Context<'_>) -> Result<Response, Stop> {
     };
     let to = scheduler()?;
     let links = Links::new(context, to.scheduler());
-    Ok(form(&links, change, status, &preview, problem))
+    // A second click on the form's button must lead to the same operation.
+    let mut change = change.clone();
+    change.name_operation(context.request.now);
+    Ok(form(&links, &change, status, &preview, problem))
 }
 
 /// Renders the form in which the user confirms a change.

@@ -6,6 +6,7 @@ pub mod define;
 pub mod jobs;
 pub mod log;
 pub mod queue;
+mod volumes;
 
 use super::{Button, Frame, html};
 use crate::html as h;

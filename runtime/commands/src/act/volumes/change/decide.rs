@@ -1,9 +1,8 @@
 //! Volume commands that copy no data: `take-back`, `set-aside` and `wipe`.
 
 use super::super::{Listed, Steps, Volume, attached, missing, several};
-use super::checks::{is_absent, state_in_words};
 use super::waiter::Waiter;
-use super::{Changer, ids, read_app};
+use super::{Changer, ids, is_absent, read_app, state_in_words};
 use crate::act::Consent;
 use crate::act::service::{absolute, consents, done, failed};
 use crate::failure::Failure;
@@ -123,15 +122,23 @@ impl<'c> Changer<'c, '_, '_> {
                 format!("The data is as it was at {since} UTC.")
             });
         }
-        effects.extend(self.replacing(&replaced)?);
+        for volume in &replaced {
+            effects.extend(self.describe(volume)?.effects());
+            let warning = self.surplus_warning(volume);
+            effects.extend(warning.and_then(|warning| warning.text(app, self.session.now())));
+        }
         if replaced.is_empty() && !is_unknown {
             effects.push(format!(
                 "If {app} does not exist, it is recreated with its last definition."
             ));
         }
         let count = counted(taken.len(), "volumes");
-        let title = format!("Recover {count} of {app}?");
-        if !self.agrees(title, effects, steps.consent)? {
+        let preview = Preview {
+            title: format!("Recover {count} of {app}?"),
+            effects,
+            ..Preview::default()
+        };
+        if !consents(self.session, &preview, steps.consent)? {
             return Ok(());
         }
         // Force the change, because the app's deployment may be blocked until its unknown volumes

@@ -2,30 +2,39 @@
 //! spare. However the command exits, its spare volume is either attached or wiped, and the app is
 //! scaled back up. After `kill -9`, the next command for the app does this cleanup.
 
-use super::super::backups::Backups;
-use super::checks::is_absent;
+use super::super::super::backups::Backups;
+use super::super::waiter::Waiter;
+use super::super::{Changer, Steps, Volume, is_absent, read, read_app};
 use super::record::{Progress, Record, Source, Stopped};
-use super::waiter::Waiter;
-use super::{Changer, Steps, Volume, read, read_app, scale};
-use crate::act::service::{Service, advised, after, until};
+use super::scale;
+use crate::act::service::{Service, advised, after, consents, until};
 use crate::failure::{Failure, code};
 use crate::session::Session;
 use crate::text::{command, counted};
 use std::ops::ControlFlow::Break;
 use std::path::Path;
 use std::time::Duration;
+use tepui_api::act::Preview;
 
 /// How long to retry the request that scales the app back up, for example during an election.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What this user's earlier commands left behind for one app when they were killed.
 pub struct Leftovers<'v> {
-    app: String,
+    pub app: String,
     records: Vec<Record>,
     /// Spare volumes that are safe to wipe, because their data also exists elsewhere.
     pub spares: Vec<&'v Volume>,
     /// Set if a killed command left the app scaled down.
     pub stopped: Option<Stopped>,
+}
+
+/// What [`Changer::clean_up`] has done.
+pub enum Cleanup {
+    Needless,
+    /// A dry run has shown the cleanup. What follows it cannot be previewed before.
+    Previewed,
+    Done,
 }
 
 /// A move or restore in progress.
@@ -42,28 +51,14 @@ fn how_to_start(app: &str, stopped: &Stopped) -> String {
 }
 
 impl Leftovers<'_> {
-    pub fn is_empty(&self) -> bool {
-        self.spares.is_empty() && self.stopped.is_none()
-    }
-
-    /// Returns the lines of the confirmation prompt that describe this cleanup. They mention each
-    /// of the app's spare volumes in `all`, even those that will not be wiped.
-    pub fn effects(&self, all: &[Volume]) -> Vec<String> {
+    /// Returns the lines of the confirmation prompt that describe this cleanup.
+    pub fn effects(&self) -> Vec<String> {
         let mut effects = Vec::new();
-        let is_own_spare = |one: &&Volume| one.app_id == self.app && one.is_spare();
-        for spare in all.iter().filter(is_own_spare) {
+        for spare in &self.spares {
             let place = spare.place();
-            if self.spares.iter().any(|wiped| wiped.id == spare.id) {
-                effects.push(format!(
-                    "The spare volume that an interrupted command left on {place} is wiped."
-                ));
-            } else {
-                let wipe = command(&["volumes", "wipe", &spare.id]);
-                effects.push(format!(
-                    "Another spare volume uses space on {place}. If it is not needed, `{wipe}` \
-                     frees it."
-                ));
-            }
+            effects.push(format!(
+                "The spare volume that an interrupted command left on {place} is wiped."
+            ));
         }
         if let Some(stopped) = &self.stopped {
             let instances = counted(stopped.instances as usize, "instances");
@@ -116,6 +111,42 @@ impl Attempt {
 }
 
 impl<'c> Changer<'c, '_, '_> {
+    /// Cleans up after killed commands, as a change of its own.
+    pub fn clean_up(&mut self, app: &str, steps: Steps) -> Result<Cleanup, Failure> {
+        let leftovers = self.leftovers(app)?;
+        let preview = Preview {
+            title: format!("Clean up after an interrupted command for {app}?"),
+            effects: leftovers.effects(),
+            ..Preview::default()
+        };
+        let mut cleanup = Cleanup::Needless;
+        if !preview.effects.is_empty() {
+            if !consents(self.session, &preview, steps.consent)? {
+                return Ok(Cleanup::Previewed);
+            }
+            for spare in &leftovers.spares {
+                self.wipe_spare(&spare.id)?;
+            }
+            if let Some(stopped) = &leftovers.stopped {
+                scale_up(self.session, &mut self.service, app, stopped)?;
+            }
+            cleanup = Cleanup::Done;
+        }
+        // A spare that stays may be safe to wipe later, which only its record tells.
+        if !steps.consent.dry_run && self.other_spares(&leftovers).is_empty() {
+            leftovers.records.into_iter().for_each(Record::remove);
+        }
+        Ok(cleanup)
+    }
+
+    /// The app's spare volumes that the cleanup does not wipe.
+    pub(super) fn other_spares(&self, leftovers: &Leftovers<'_>) -> Vec<&'c Volume> {
+        let mut spares = Vec::from_iter(self.all);
+        spares.retain(|one| one.app_id == leftovers.app && one.is_spare());
+        spares.retain(|one| leftovers.spares.iter().all(|wiped| wiped.id != one.id));
+        spares
+    }
+
     pub(super) fn leftovers(&mut self, app: &str) -> Result<Leftovers<'c>, Failure> {
         let mut leftovers = Leftovers {
             app: app.to_owned(),

@@ -1,30 +1,40 @@
-//! `restore` and `move`. Data is only ever copied into a spare volume, which the scheduler then
-//! swaps in atomically. Wherever the command is interrupted, the app has either all the old data or
-//! all the new data.
+//! `restore` and `move` for a cluster in which a node runs release 0.3.0, and so has no operations.
+//! The command then takes each step itself, and the data passes through it.
+//!
+//! Data is only ever copied into a spare volume, which the scheduler then swaps in atomically.
+//! Wherever the command is interrupted, the app has either all the old data or all the new data.
 
-use super::super::transfer::{Endpoint, Origin, check_archive};
-use super::checks::{Demand, is_absent, state_in_words};
-use super::cleanup::{Attempt, Leftovers};
-use super::record::{Source, Stopped};
+mod backups;
+mod checks;
+mod cleanup;
+mod record;
+
+pub use cleanup::Cleanup;
+
+use super::super::transfer::{Endpoint, Origin};
 use super::waiter::Waiter;
-use super::{Changer, Steps, Volume, attached, read, read_app, scale};
+use super::{Changer, Choices, Steps, Volume, attached, is_absent, read, read_app, state_in_words};
 use crate::act::agents;
-use crate::act::service::{advised, app_path, done, failed};
+use crate::act::service::{Service, advised, app_path, consents, done, failed};
 use crate::failure::Failure;
-use crate::session::encoded;
+use crate::session::{Session, encoded};
 use crate::text::command;
+use checks::Demand;
+use cleanup::{Attempt, Leftovers};
+use record::{Source, Stopped};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::ops::ControlFlow::{Break, Continue};
 use std::path::Path;
+use tepui_api::change::data::{PlannedVolume, VolumePlan, Warning, Work};
 use tepui_api::schedulers::App;
 use tepui_api::view::AgentRow;
 
 /// A validated request to restore a volume from an archive: the agent to restore to, and the
 /// existing volumes that it replaces.
-pub(super) struct Restore<'v> {
-    pub target: AgentRow,
-    pub replaced: Vec<&'v Volume>,
+struct Restore<'v> {
+    target: AgentRow,
+    replaced: Vec<&'v Volume>,
 }
 
 /// A move that has passed all checks.
@@ -44,51 +54,71 @@ fn instances(definition: &Value) -> u32 {
     definition["instances"].as_u64().unwrap_or(0) as u32
 }
 
+fn scale(
+    session: &mut Session<'_, '_>,
+    service: &mut Service,
+    app: &str,
+    instances: u32,
+) -> Result<(), Failure> {
+    // Use `force`, because the deployment from this command's previous step may still be running.
+    let path = format!("{}?force=true", app_path(app));
+    let change = json!({ "instances": instances });
+    service.call(session, "PUT", &path, &change).map(drop)
+}
+
 impl<'c> Changer<'c, '_, '_> {
-    pub fn restore(
+    pub fn restore_file_client_side(
         &mut self,
         app: &str,
         file: &Path,
-        agent: Option<&str>,
-        named: &[String],
+        choices: &Choices<'_>,
         mut steps: Steps,
     ) -> Result<(), Failure> {
-        check_archive(file)?;
+        let named = Vec::from_iter(choices.replace.map(str::to_owned));
         let leftovers = self.leftovers(app)?;
         // Force the change if an interrupted move scaled the app down, because that deployment may
         // still be running.
         steps.force |= leftovers.stopped.is_some();
         let Restore { target, replaced } = self
-            .check_restore(app, agent, named, &leftovers, steps)
+            .check_restore(app, choices.agent, &named, &leftovers, steps)
             .map_err(|why| leftovers.added_to(why))?;
         let place = &target.hostname;
-        let mut effects = vec![format!("A new volume on {place} gets the file's data.")];
-        effects.extend(self.sharing_of_host(app, &target, &replaced));
-        effects.extend(self.replacing(&replaced)?);
-        effects.extend(leftovers.effects(self.all));
-        let title = format!("Restore {app} from {}?", file.display());
-        if !self.agrees(title, effects, steps.consent)? {
+        let plan = self.plan_restore(app, &target, &replaced)?;
+        let name = file.display().to_string();
+        if !self.confirms(plan, Work::RestoreFile(&name), &leftovers, steps)? {
             return Ok(());
         }
         self.tell(&format!(
             "Copying to {place}. {app} keeps its current data until that is done."
         ));
         let path = std::path::absolute(file).unwrap_or_default();
-        let mut waiter = self.attempt(leftovers, steps, |this, attempt| {
-            attempt.progress.source = Some(Source::File(path.display().to_string()));
-            let filled = this.with_spare(attempt, &target, |this, attempt, spare| {
-                let origin = Origin::File(file);
-                attempt.waiter.run(&this.service, spare.fill(&origin))
-            });
-            let spare = filled.map_err(|why| advised(&why, "The app's data was not changed"))?;
-            this.attach_spare(attempt, &spare, &replaced, steps.force)
-        })?;
+        let copy = (Source::File(path.display().to_string()), Origin::File(file));
+        let mut waiter = self.replace_with(copy, &target, &replaced, leftovers, steps)?;
         self.until_serving(app, &mut waiter)?;
         let text = format!("Restored {app} on {place}.");
         done(self.session, steps.consent, &text)
     }
 
-    pub(super) fn check_restore(
+    /// Copies data into a new volume on `target`, which then takes the place of `replaced`.
+    fn replace_with(
+        &mut self,
+        (source, origin): (Source, Origin<'_>),
+        target: &AgentRow,
+        replaced: &[&Volume],
+        leftovers: Leftovers<'_>,
+        steps: Steps,
+    ) -> Result<Waiter, Failure> {
+        self.attempt(leftovers, steps, |this, attempt| {
+            attempt.progress.source = Some(source);
+            let filled = this.with_spare(attempt, target, |this, attempt, spare| {
+                attempt.waiter.run(&this.service, spare.fill(&origin))
+            });
+            let spare = filled.map_err(|why| advised(&why, "The app's data was not changed"))?;
+            this.attach_spare(attempt, &spare, replaced, steps.force)
+        })
+    }
+
+    fn check_restore(
         &mut self,
         app: &str,
         agent: Option<&str>,
@@ -120,51 +150,77 @@ impl<'c> Changer<'c, '_, '_> {
         Ok(Restore { target, replaced })
     }
 
-    /// A warning if a new volume on `target` puts two of the app's instances on one host. The
-    /// scheduler starts an instance where its volume is, whatever its constraints say.
-    pub(super) fn sharing_of_host(
-        &self,
+    /// What the scheduler's dry run would return for a new volume on `target`.
+    fn plan(
+        &mut self,
+        app: &str,
+        target: &AgentRow,
+        replaced: Option<&Volume>,
+        has_instance: bool,
+    ) -> Result<VolumePlan, Failure> {
+        let mut there = attached(self.all, app);
+        there.retain(|one| one.agent_id == *target.agent_id);
+        // The scheduler starts an instance where its volume is, whatever its constraints say.
+        let stays = replaced.is_some_and(|old| old.agent_id == *target.agent_id);
+        let other = there.first().filter(|_| !stays);
+        Ok(VolumePlan {
+            agent_id: target.agent_id.to_string(),
+            agent_name: target.hostname.to_string(),
+            volumes: vec![PlannedVolume {
+                has_instance,
+                replaces: replaced.map(|old| self.describe(old)).transpose()?,
+            }],
+            backup: None,
+            warnings: Vec::from_iter(other.map(|other| Warning::shares_host(&other.id))),
+        })
+    }
+
+    fn plan_restore(
+        &mut self,
         app: &str,
         target: &AgentRow,
         replaced: &[&Volume],
-    ) -> Option<String> {
-        let mut there = attached(self.all, app);
-        there.retain(|one| one.agent_id == *target.agent_id);
-        let is_replaced = |one: &&Volume| replaced.iter().any(|old| old.id == one.id);
-        if there.iter().any(is_replaced) {
-            return None;
-        }
-        let other = command(&["volumes", "move", &there.first()?.id, "--to", "HOST"]);
-        Some(format!(
-            "{} has another instance of {app}, so both would fail together, despite any \
-             constraint. To separate them later, run `{other}`.",
-            target.hostname
-        ))
+    ) -> Result<VolumePlan, Failure> {
+        let replaced = replaced.first().copied();
+        // The preview of a restore does not mention the instance.
+        let mut plan = self.plan(app, target, replaced, false)?;
+        let surplus = replaced.and_then(|old| self.surplus_warning(old));
+        plan.warnings.extend(surplus);
+        Ok(plan)
     }
 
-    pub fn relocate(&mut self, old: &Volume, agent: &str, steps: Steps) -> Result<(), Failure> {
+    /// Shows the preview of a plan and of the cleanup. Returns whether to continue.
+    fn confirms(
+        &mut self,
+        mut plan: VolumePlan,
+        work: Work<'_>,
+        leftovers: &Leftovers<'_>,
+        steps: Steps,
+    ) -> Result<bool, Failure> {
+        for spare in self.other_spares(leftovers) {
+            plan.warnings.push(Warning::other_spare(&spare.id));
+        }
+        let now = self.session.now();
+        let mut preview = plan.describe(work, &leftovers.app, now).preview;
+        preview.effects.extend(leftovers.effects());
+        consents(self.session, &preview, steps.consent)
+    }
+
+    pub fn move_client_side(
+        &mut self,
+        old: &Volume,
+        agent: &AgentRow,
+        steps: Steps,
+    ) -> Result<(), Failure> {
         let app = &*old.app_id;
         let leftovers = self.leftovers(app)?;
-        let agent =
-            agents::named_as_target(self.session, agent).map_err(|why| leftovers.added_to(why))?;
-        if *agent.agent_id == old.agent_id {
-            let text = format!("The volume of {app} is already on {}.", agent.hostname);
-            return self.only_clean_up(app, leftovers, steps, &text);
-        }
         let order = self
-            .check_move(old, &agent, &leftovers, steps)
+            .check_move(old, agent, &leftovers, steps)
             .map_err(|why| leftovers.added_to(why))?;
         let from = old.place();
         let to = &agent.hostname;
-        let mut effects = Vec::new();
-        if order.stopped.is_some() {
-            effects.push("Its instance is stopped while the data is copied.".into());
-        }
-        effects.push(format!("The volume on {from} {}", self.how_it_is_kept()?));
-        effects.extend(self.sharing_of_host(app, &order.target, &[old]));
-        effects.extend(leftovers.effects(self.all));
-        let title = format!("Move the volume of {app} from {from} to {to}?");
-        if !self.agrees(title, effects, steps.consent)? {
+        let plan = self.plan(app, &order.target, Some(old), order.stopped.is_some())?;
+        if !self.confirms(plan, Work::Move, &leftovers, steps)? {
             return Ok(());
         }
         let mut waiter = self.attempt(leftovers, steps, |this, attempt| {
@@ -186,26 +242,6 @@ impl<'c> Changer<'c, '_, '_> {
         };
         let text = format!("Moved the volume of {app} to {to}.{idle}");
         done(self.session, steps.consent, &text)
-    }
-
-    /// Runs only the cleanup, for a move that has nothing left to copy. This happens if an earlier
-    /// move was killed after its copy.
-    fn only_clean_up(
-        &mut self,
-        app: &str,
-        leftovers: Leftovers<'_>,
-        steps: Steps,
-        outcome: &str,
-    ) -> Result<(), Failure> {
-        if !leftovers.is_empty() {
-            let title = format!("Clean up after an interrupted command for {app}?");
-            if !self.agrees(title, leftovers.effects(self.all), steps.consent)? {
-                return Ok(());
-            }
-            let mut waiter = self.attempt(leftovers, steps, |_, _| Ok(()))?;
-            self.until_serving(app, &mut waiter)?;
-        }
-        done(self.session, steps.consent, outcome)
     }
 
     fn check_move<'v>(
@@ -293,7 +329,7 @@ impl<'c> Changer<'c, '_, '_> {
 
     /// Creates a spare volume, lets `fill` write to it, and returns its id. Wipes the spare on
     /// failure.
-    pub(super) fn with_spare(
+    fn with_spare(
         &mut self,
         attempt: &mut Attempt,
         agent: &AgentRow,
@@ -317,7 +353,7 @@ impl<'c> Changer<'c, '_, '_> {
         filled.map(|()| id.to_owned())
     }
 
-    pub(super) fn attach_spare(
+    fn attach_spare(
         &mut self,
         attempt: &mut Attempt,
         spare: &str,

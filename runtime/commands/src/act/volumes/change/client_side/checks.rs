@@ -1,15 +1,14 @@
 //! The checks that a move or restore runs before it changes anything.
 
-use super::{Changer, Volume, read_app};
+use super::super::{Changer, Volume, read_app, state_in_words};
 use crate::act::service::{after, app_path, failed};
-use crate::failure::{Failure, code};
-use crate::session::encoded;
+use crate::failure::Failure;
 use crate::text::{command, mib};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tepui_api::model::{AgentState, host_alone, milli};
-use tepui_api::view::{AgentDetail, AgentRow};
+use tepui_api::view::AgentRow;
 use tepui_packing::cluster::{Constraint, Machine};
 
 /// How long an agent may take to connect again after a restart or an election.
@@ -25,22 +24,6 @@ pub struct Demand<'a> {
     pub starts_instance: bool,
     /// The spare volumes that are wiped first, which frees their space.
     pub wiped: &'a [&'a Volume],
-}
-
-/// Whether an agent is unreachable or no longer in the cluster.
-pub fn is_absent(agent: Option<&AgentRow>) -> bool {
-    agent.is_none_or(|agent| {
-        agent.state.is_away() || matches!(agent.state, AgentState::Down | AgentState::Gone)
-    })
-}
-
-/// Describes an agent's state, in words that can follow "is".
-pub fn state_in_words(agent: Option<&AgentRow>) -> String {
-    match agent {
-        Some(agent) if agent.state == AgentState::DiskFull => "out of disk space".into(),
-        Some(agent) => agent.state.word().to_lowercase(),
-        None => "no longer in the cluster".into(),
-    }
 }
 
 fn items(list: &Value) -> impl Iterator<Item = &Value> {
@@ -64,16 +47,6 @@ impl Changer<'_, '_, '_> {
             )));
         }
         Ok(found)
-    }
-
-    /// Looks up an agent. Returns `None` if the masters do not list it.
-    pub(super) fn agent(&mut self, id: &str) -> Result<Option<AgentRow>, Failure> {
-        let path = format!("agents/{}", encoded(id));
-        match self.session.view::<AgentDetail>(&path) {
-            Ok(detail) => Ok(Some(detail.row)),
-            Err(failure) if failure.code == code::MISSING => Ok(None),
-            Err(failure) => Err(failure),
-        }
     }
 
     /// Like [`Self::agent`], but waits briefly in case the agent is about to reconnect.

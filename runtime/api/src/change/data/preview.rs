@@ -1,0 +1,299 @@
+//! The scheduler's plan for a move or restore, and the sentences that describe it.
+
+use crate::change::{NAMED, Planned};
+use crate::query::start;
+use crate::schedulers::storage::{Backup, place};
+use crate::text::{command, counted};
+use crate::time::Moment;
+use serde::Deserialize;
+
+const DAY_SECONDS: u64 = 24 * 3600;
+
+/// What an operation does with the volumes of its plan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Work<'a> {
+    Move,
+    RestoreBackup,
+    /// Holds the name of the file.
+    RestoreFile(&'a str),
+}
+
+/// The response to a dry run of `POST /v2/operations`.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct VolumePlan {
+    /// The agent of the new volumes.
+    pub agent_id: String,
+    pub agent_name: String,
+    /// Empty if there is nothing to do.
+    pub volumes: Vec<PlannedVolume>,
+    pub backup: Option<Backup>,
+    pub warnings: Vec<Warning>,
+}
+
+/// A new volume.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct PlannedVolume {
+    /// Whether an instance will start on it.
+    pub has_instance: bool,
+    pub replaces: Option<Replaced>,
+}
+
+/// A volume that its app gives up for another.
+#[derive(Clone, Debug, Default, Hash, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Replaced {
+    pub id: String,
+    pub host: String,
+    pub agent_port: Option<u16>,
+    pub has_task: bool,
+    /// The state of its agent, in words that can follow "is". `None` if the agent is reachable.
+    pub absence: Option<String>,
+    /// How long it is kept. `None` if it does not expire.
+    pub keep_seconds: Option<u64>,
+    /// Whether it is deleted before that time if an app needs its disk space.
+    pub reclaims_early: bool,
+}
+
+/// A reason to think twice about a plan.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Warning {
+    /// See the reference of `/v2/operations`. The kinds of later releases are ignored.
+    pub kind: String,
+    pub volume_id: String,
+    pub backup: Option<Backup>,
+    pub count: usize,
+}
+
+impl Warning {
+    /// The agent of the new volume has another instance of the app, on this volume.
+    #[must_use]
+    pub fn shares_host(volume_id: &str) -> Warning {
+        Warning::about("shares-host", volume_id)
+    }
+
+    /// The replacement of this volume may get no task.
+    #[must_use]
+    pub fn may_stay_idle(volume_id: &str) -> Warning {
+        Warning::about("may-stay-idle", volume_id)
+    }
+
+    /// This spare volume of the app uses disk space.
+    #[must_use]
+    pub fn other_spare(volume_id: &str) -> Warning {
+        Warning::about("other-spare", volume_id)
+    }
+
+    /// The app's current volume may have started empty, and `backup` is of an earlier one.
+    #[must_use]
+    pub fn earlier_data(backup: &Backup) -> Warning {
+        Warning {
+            backup: Some(backup.clone()),
+            ..Warning::about("earlier-data", "")
+        }
+    }
+
+    /// The app has lost this many volumes.
+    #[must_use]
+    pub fn several_lost(count: usize) -> Warning {
+        Warning {
+            count,
+            ..Warning::about("several-lost", "")
+        }
+    }
+
+    fn about(kind: &str, volume_id: &str) -> Warning {
+        Warning {
+            kind: kind.to_string(),
+            volume_id: volume_id.to_string(),
+            ..Warning::default()
+        }
+    }
+
+    /// Whether users should also read it if they skip the confirmation.
+    fn is_hint(&self) -> bool {
+        matches!(&*self.kind, "earlier-data" | "several-lost")
+    }
+
+    /// The warning in words. `None` for an unknown kind.
+    #[must_use]
+    pub fn text(&self, app: &str, now: Moment) -> Option<String> {
+        let id = start(&self.volume_id, 300);
+        Some(match &*self.kind {
+            "shares-host" => format!(
+                "That host has another instance of {app}, so both would fail together, despite \
+                 any constraint. To separate them later, run `{}`.",
+                command(["volumes", "move", id, "--to", "HOST"])
+            ),
+            "may-stay-idle" => format!(
+                "{app} has more volumes than instances. If {id} is a surplus one, its replacement \
+                 stays IDLE too, and {app} runs on its other data."
+            ),
+            "other-spare" => format!(
+                "Another spare volume of {app} uses disk space. If it is not needed, `{}` frees \
+                 it.",
+                command(["volumes", "wipe", id])
+            ),
+            "earlier-data" => {
+                let backup = self.backup.as_ref()?;
+                format!(
+                    "This is a backup of the current volume of {app}. If that has started empty, \
+                     `{}` restores the data of an earlier volume ({}).",
+                    command(["volumes", "restore", app, "--backup", &backup.short_id()]),
+                    backup.age(now)
+                )
+            }
+            "several-lost" => {
+                let count = counted(self.count, "volume");
+                format!("{app} has lost {count}: repeat the restore for each.")
+            }
+            _ => return None,
+        })
+    }
+}
+
+impl Replaced {
+    fn place(&self) -> String {
+        place(start(&self.host, 100), self.agent_port)
+    }
+
+    /// Says how long the volume is kept, in words that follow its name.
+    fn retention(&self) -> String {
+        let Some(seconds) = self.keep_seconds else {
+            return "is kept until you wipe it. `tepui volumes undelete` recovers it.".to_string();
+        };
+        let time = counted((seconds / DAY_SECONDS).max(1), "day");
+        let exception = match self.reclaims_early {
+            true => ", but is deleted earlier if an app needs its disk space",
+            false => "",
+        };
+        format!("is kept for {time}{exception}. Until then, `tepui volumes undelete` recovers it.")
+    }
+
+    /// What happens to the volume and its task if a volume with other data takes its place.
+    #[must_use]
+    pub fn effects(&self) -> Vec<String> {
+        let id = start(&self.id, 300);
+        let place = self.place();
+        let retention = self.retention();
+        let mut effects = vec![format!(
+            "The volume {id} on {place} is replaced. It {retention}"
+        )];
+        if self.absence.is_some() && self.keep_seconds.is_some() {
+            // A scheduler of 0.3.0 may not have noticed yet that the host is down.
+            effects.push(format!(
+                "Its host does not respond: to be sure that the volume never expires, run `{}` \
+                 afterwards.",
+                command(["volumes", "set-aside", id])
+            ));
+        }
+        match &self.absence {
+            _ if !self.has_task => {}
+            Some(state) => effects.push(format!(
+                "{place} is {}. The new task starts once that agent is marked unreachable. If the \
+                 old task is still running, it stops only when the agent returns.",
+                start(state, 100)
+            )),
+            None => effects.push("Its task is stopped.".to_string()),
+        }
+        effects
+    }
+}
+
+impl VolumePlan {
+    /// The volumes that the plan replaces.
+    pub fn replaced(&self) -> impl Iterator<Item = &Replaced> {
+        self.volumes.iter().flat_map(|one| &one.replaces)
+    }
+
+    /// The object of the sentence that starts with the verb of `work`.
+    pub(super) fn subject(&self, work: Work<'_>, app: &str) -> String {
+        let to = start(&self.agent_name, 100);
+        match (work, self.replaced().next()) {
+            (Work::Move, Some(old)) => format!("the volume of {app} from {} to {to}", old.place()),
+            (Work::Move, None) => format!("the volume of {app} to {to}"),
+            (Work::RestoreBackup, _) => format!("{app} from its backup"),
+            (Work::RestoreFile(name), _) => format!("{app} from {}", start(name, 200)),
+        }
+    }
+
+    /// Describes the plan for `app`, for the command line, the web UI and the API.
+    #[must_use]
+    pub fn describe(&self, work: Work<'_>, app: &str, now: Moment) -> Planned {
+        let mut planned = Planned::default();
+        let preview = &mut planned.preview;
+        preview.button = String::from(match work {
+            Work::Move => "Move",
+            Work::RestoreBackup | Work::RestoreFile(_) => "Restore",
+        });
+        preview.title = format!("{} {}?", preview.button, self.subject(work, app));
+        preview.ends = self.replaced().filter(|old| old.has_task).count();
+        preview.effects = match work {
+            Work::Move => self.effects_of_move(),
+            Work::RestoreBackup | Work::RestoreFile(_) => self.effects_of_restore(now),
+        };
+        for warning in self.warnings.iter().take(2 * NAMED) {
+            let list = match warning.is_hint() {
+                true => &mut planned.hints,
+                false => &mut planned.preview.effects,
+            };
+            list.extend(warning.text(app, now));
+        }
+        planned
+    }
+
+    fn effects_of_move(&self) -> Vec<String> {
+        let mut effects = Vec::new();
+        if self.volumes.is_empty() {
+            effects.push("The volume is already there, so nothing changes.".to_string());
+        }
+        if self.volumes.iter().any(|one| one.has_instance) {
+            effects.push("Its instance is stopped while the data is copied.".to_string());
+        }
+        for old in self.replaced().take(NAMED) {
+            effects.push(format!("The volume on {} {}", old.place(), old.retention()));
+        }
+        effects
+    }
+
+    fn effects_of_restore(&self, now: Moment) -> Vec<String> {
+        let to = start(&self.agent_name, 100);
+        let mut effects = vec![match &self.backup {
+            Some(backup) => format!(
+                "A new volume on {to} gets the backup {} of {}: {}. It lacks all later writes.",
+                backup.short_id(),
+                start(&backup.app_id, 300),
+                backup.age(now)
+            ),
+            None => format!("A new volume on {to} gets the file's data."),
+        }];
+        if let Some(backup) = &self.backup
+            && backup.origin == "found"
+        {
+            effects.push(format!(
+                "The scheduler had no record of this backup: it was found on {}.",
+                start(&backup.place(), 100)
+            ));
+        }
+        effects.extend(self.replaced().take(NAMED).flat_map(Replaced::effects));
+        effects
+    }
+}
+
+#[test]
+fn a_preview_promises_a_keep_time_only_if_it_holds() {
+    let retention = |keep_seconds, reclaims_early| {
+        let replaced = Replaced {
+            keep_seconds,
+            reclaims_early,
+            ..Replaced::default()
+        };
+        replaced.retention()
+    };
+    let early = "is kept for 1 day, but is deleted earlier if an app needs its disk space. ";
+    assert!(retention(Some(0), true).starts_with(early));
+    assert!(retention(Some(7 * DAY_SECONDS), false).starts_with("is kept for 7 days. "));
+    assert!(retention(None, true).starts_with("is kept until you wipe it. "));
+}

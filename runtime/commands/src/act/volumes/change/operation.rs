@@ -1,0 +1,358 @@
+//! `move` and `restore`, which start an operation in the scheduler and watch it.
+
+use super::super::backups::Backups;
+use super::super::one;
+use super::super::transfer::{Endpoint, Origin, check_archive};
+use super::client_side::Cleanup;
+use super::waiter::Waiter;
+use super::{Changer, Steps};
+use crate::act::agents;
+use crate::act::operations::follow::{Agents, Follower, new_id};
+use crate::act::service::{absolute, advised, after, consents, done, failed, until};
+use crate::failure::{Failure, code};
+use serde::Deserialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::json;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::ControlFlow::Break;
+use std::path::Path;
+use std::pin::pin;
+use std::time::Duration;
+use tepui_api::change::{Change, Planned};
+use tepui_api::error::ErrorCode;
+use tepui_api::routes::change::{ChangeOptions, ChangeRequest};
+use tepui_api::time::span;
+use tepui_api::view::OperationRow;
+use tepui_core::procedure::{Kind, Outcome, Phase, ProcedureId};
+
+/// How long a request is repeated while the scheduler or the masters elect a leader.
+const ELECTION: Duration = Duration::from_secs(30);
+
+/// The timeout for renewing an upload's lease. A request to a dead leader must not use the lease
+/// up.
+const RENEW_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// What the user has specified for a restore. The rest is chosen automatically.
+#[derive(Hash)]
+pub struct Choices<'a> {
+    pub file: Option<&'a Path>,
+    pub backup: Option<&'a str>,
+    pub agent: Option<&'a str>,
+    pub replace: Option<&'a str>,
+}
+
+/// One run of a command that starts an operation.
+struct Order<'a> {
+    kind: Kind,
+    /// The id of the new operation. It ends with `suffix`.
+    id: ProcedureId,
+    /// A hash of the command's arguments, by which a repeated command finds the operation.
+    suffix: String,
+    /// The file to upload.
+    file: Option<&'a Path>,
+    steps: Steps,
+}
+
+/// The fields of `GET /v2/operations/ID` that only operations about volumes have.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Details {
+    agent_id: String,
+    backup_id: Option<String>,
+    upload: Option<Upload>,
+}
+
+#[derive(Deserialize)]
+struct Upload {
+    host: String,
+    path: String,
+}
+
+impl<'a> Order<'a> {
+    fn new(kind: Kind, arguments: &impl Hash, file: Option<&'a Path>, steps: Steps) -> Order<'a> {
+        let mut hasher = DefaultHasher::new();
+        arguments.hash(&mut hasher);
+        // Another file may have the same name.
+        if let Some(found) = file.and_then(|file| file.metadata().ok()) {
+            (found.len(), found.modified().ok()).hash(&mut hasher);
+        }
+        let suffix = format!("-{:08x}", hasher.finish() as u32);
+        let id = ProcedureId::parse(&format!("{}{suffix}", new_id(kind)));
+        Order {
+            kind,
+            id: id.expect("the suffix is short and hexadecimal"),
+            suffix,
+            file,
+            steps,
+        }
+    }
+}
+
+/// Whether a request may succeed after an election. It may also have succeeded already.
+fn is_transient(failure: &Failure) -> bool {
+    let is_scheduler_away = matches!(
+        failure.cause,
+        Some(ErrorCode::SchedulerUnreachable | ErrorCode::NoScheduler)
+    );
+    is_scheduler_away || failure.code == code::NO_MASTER
+}
+
+impl Changer<'_, '_, '_> {
+    pub fn relocate(&mut self, name: &str, to: &str, steps: Steps) -> Result<(), Failure> {
+        let order = Order::new(Kind::Move, &(absolute(name), to), None, steps);
+        if self.joins_running(&order)? {
+            return Ok(());
+        }
+        let volume = one(self.all, name)?;
+        let app = &volume.app_id;
+        if !volume.is_attached() {
+            return Err(failed(format!(
+                "{} is {}: only a volume that is attached to an instance can be moved",
+                volume.id, volume.state
+            )));
+        }
+        let agent = agents::named_as_target(self.session, to)?;
+        if *agent.agent_id == volume.agent_id {
+            // An earlier move may have been killed after its copy.
+            match self.clean_up(app, steps)? {
+                Cleanup::Previewed => return Ok(()),
+                Cleanup::Done => self.until_serving(app, &mut Waiter::new(steps.timeout))?,
+                Cleanup::Needless => {}
+            }
+            let text = format!("The volume of {app} is already on {}.", agent.hostname);
+            return done(self.session, steps.consent, &text);
+        }
+        let change = Change::MoveVolume {
+            app: app.clone(),
+            volume: volume.id.clone(),
+            agent: agent.agent_id.to_string(),
+            id: Some(order.id.to_string()),
+            wait_seconds: Some(seconds(steps.timeout)),
+        };
+        self.operate(&change, order, |this| {
+            this.move_client_side(volume, &agent, steps)
+        })
+    }
+
+    pub fn restore(
+        &mut self,
+        app: &str,
+        choices: &Choices<'_>,
+        steps: Steps,
+    ) -> Result<(), Failure> {
+        choices.file.map(check_archive).transpose()?;
+        let order = Order::new(Kind::Restore, &(app, choices), choices.file, steps);
+        if self.joins_running(&order)? {
+            return Ok(());
+        }
+        let agent = (choices.agent).map(|name| agents::named_as_target(self.session, name));
+        let change = Change::RestoreVolume {
+            app: app.to_owned(),
+            volume: choices.replace.map(str::to_owned),
+            backup: choices.backup.map(str::to_owned),
+            file: choices.file.map(|file| file.display().to_string()),
+            agent: agent.transpose()?.map(|agent| agent.agent_id.to_string()),
+            id: Some(order.id.to_string()),
+            wait_seconds: Some(seconds(steps.timeout)),
+        };
+        self.operate(&change, order, |this| match choices.file {
+            Some(file) => this.restore_file_client_side(app, file, choices, steps),
+            None => this.restore_backup_client_side(app, choices, steps),
+        })
+    }
+
+    /// Previews a change, starts its operation, and watches it. Runs `client_side` instead if a
+    /// node of the cluster lacks operations.
+    fn operate(
+        &mut self,
+        change: &Change,
+        order: Order<'_>,
+        client_side: impl FnOnce(&mut Self) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        // Such a scheduler runs 0.3.0, and may refuse an unknown path for lack of a permission.
+        if !self.listed.keeps_replaced {
+            return client_side(self);
+        }
+        let consent = order.steps.consent;
+        let mut force = order.steps.force;
+        let mut planned = match self.send_change::<Planned>(change, force, None) {
+            Err(why) if why.cause == Some(ErrorCode::Unsupported) => return client_side(self),
+            Err(why) if why.code == code::REFUSED => return Err(why),
+            planned => planned,
+        };
+        // A leftover spare may be the reason for a refusal, because it uses disk space.
+        match self.clean_up(change.name(), order.steps)? {
+            Cleanup::Previewed => return Ok(()),
+            Cleanup::Done => {
+                // The cleanup may have started a deployment.
+                force = true;
+                planned = self.send_change(change, force, None);
+            }
+            Cleanup::Needless => {}
+        }
+        let planned = planned?;
+        for hint in &planned.hints {
+            self.tell(hint);
+        }
+        if !consents(self.session, &planned.preview, consent)? {
+            return Ok(());
+        }
+        let mut follower = self.follower(&order.id);
+        // With --yes, the user has not seen the preview, so a change since then is no surprise.
+        let expect = if consent.yes {
+            ""
+        } else {
+            &planned.preview.expect
+        };
+        self.start(change, force, expect)?;
+        if let Some(file) = order.file {
+            self.upload(&mut follower, &order.id, file)?;
+        }
+        self.finish(follower, &order.id, order.steps)
+    }
+
+    /// Sends a change to the masters. Without `expect`, it is a dry run.
+    fn send_change<T: DeserializeOwned>(
+        &mut self,
+        change: &Change,
+        force: bool,
+        expect: Option<&str>,
+    ) -> Result<T, Failure> {
+        let request = ChangeRequest {
+            change: change.clone(),
+            options: ChangeOptions {
+                framework: self.service.framework_id.clone(),
+                force,
+                dry_run: expect.is_none(),
+                expect: expect.unwrap_or_default().to_owned(),
+                ..ChangeOptions::default()
+            },
+        };
+        let answer = self.session.post("change", &json!(request).to_string());
+        answer.map_err(|mut failure| {
+            // This is not a usage error: the cluster's state does not allow the change.
+            if failure.code == code::USAGE {
+                failure.code = code::FAILED;
+            }
+            failure
+        })
+    }
+
+    /// Starts the operation. The change has its id, so repeating the request is harmless.
+    fn start(&mut self, change: &Change, force: bool, expect: &str) -> Result<(), Failure> {
+        let end = after(self.session, ELECTION);
+        loop {
+            let Err(why) = self.send_change::<IgnoredAny>(change, force, Some(expect)) else {
+                return Ok(());
+            };
+            if !is_transient(&why) {
+                return Err(why);
+            }
+            if self.session.now() >= end || self.session.around.world.interrupts() > 0 {
+                let advice = "The operation may have started: see `tepui operations`";
+                return Err(advised(&why, advice));
+            }
+            self.session.around.world.sleep(Duration::from_secs(1));
+        }
+    }
+
+    fn follower(&mut self, id: &ProcedureId) -> Follower {
+        let framework_id = Some(&*self.service.framework_id);
+        Follower::owning(self.session, id, framework_id, Agents::Leave)
+    }
+
+    /// Watches the operation that an earlier run of the same command has started. Returns false if
+    /// the command has to start one.
+    fn joins_running(&mut self, order: &Order<'_>) -> Result<bool, Failure> {
+        #[derive(Deserialize)]
+        struct Listed {
+            operations: Vec<OperationRow>,
+        }
+        if order.steps.consent.dry_run || !self.listed.keeps_replaced {
+            return Ok(false);
+        }
+        let listed: Listed = self.service.get(self.session, "/v2/operations")?;
+        let is_same = |row: &OperationRow| {
+            row.is_running() && row.is_kind(order.kind) && row.id.ends_with(&order.suffix)
+        };
+        let Some(mut row) = listed.operations.into_iter().find(is_same) else {
+            return Ok(false);
+        };
+        let Some(id) = ProcedureId::parse(&row.id) else {
+            return Ok(false);
+        };
+        self.tell(&format!("The operation {id} is already running."));
+        if order.file.is_some() {
+            // The other command may still be uploading. If it was killed, its lease soon expires.
+            row.framework_id = Some(self.service.framework_id.clone());
+            let mut watcher = Follower::watching(self.session, &row, None);
+            watcher.skip_notes(&row);
+            let row = watcher.wait(self.session, &|row| row.is_in(Phase::Starting))?;
+            if row.has_outcome(Outcome::Failed) && !row.is_in(Phase::Starting) {
+                self.tell(&format!("It has failed: {}", row.latest()));
+                return Ok(false);
+            }
+        }
+        let follower = self.follower(&id);
+        self.finish(follower, &id, order.steps).map(|()| true)
+    }
+
+    fn details(&mut self, id: &ProcedureId) -> Result<Details, Failure> {
+        let path = format!("/v2/operations/{id}");
+        let end = after(self.session, ELECTION);
+        until(self.session, end, |session| {
+            self.service.get(session, &path).map(Break)
+        })
+    }
+
+    /// Sends the file to the agent of the new volume, once that exists.
+    fn upload(
+        &mut self,
+        follower: &mut Follower,
+        id: &ProcedureId,
+        file: &Path,
+    ) -> Result<(), Failure> {
+        follower.until(self.session, &|row| !row.is_in(Phase::Preparing))?;
+        let target = self.details(id).and_then(|details| {
+            let ended = || failed("the operation no longer waits for the upload");
+            let Upload { host, path } = details.upload.ok_or_else(ended)?;
+            Endpoint::at(self.session, &self.service, &details.agent_id, &host, path)
+        });
+        let target = target.map_err(|why| follower.abandon(self.session, &why))?;
+        let origin = Origin::File(file);
+        let usual = std::mem::replace(&mut self.session.timeout, RENEW_TIMEOUT);
+        let work = pin!(target.fill(&origin));
+        let uploaded = follower.upload(self.session, &mut self.service, work);
+        self.session.timeout = usual;
+        uploaded
+    }
+
+    /// Waits for the operation's end, and prints its result.
+    fn finish(
+        &mut self,
+        mut follower: Follower,
+        id: &ProcedureId,
+        steps: Steps,
+    ) -> Result<(), Failure> {
+        let mut text = follower.finish(self.session)?;
+        // The operation has succeeded, even if this cannot be read.
+        if let Some(age) = self.age_of_backup(id) {
+            text.push_str(&format!(" The backup is {age} old."));
+        }
+        done(self.session, steps.consent, &text)
+    }
+
+    fn age_of_backup(&mut self, id: &ProcedureId) -> Option<String> {
+        let path = format!("/v2/operations/{id}");
+        let details: Details = self.service.get(self.session, &path).ok()?;
+        let backup_id = details.backup_id?;
+        let all = Backups::read(self.session, &mut self.service).ok()?;
+        let taken_at = all.by_id(&backup_id).ok()?.taken_at;
+        Some(span(self.session.now().since(taken_at)))
+    }
+}
+
+/// Whole seconds, rounded up.
+fn seconds(time: Duration) -> u64 {
+    time.as_secs_f64().ceil() as u64
+}
