@@ -9,6 +9,7 @@
 //! - [`cluster`]: machines, tasks, and the rules for where a task may run.
 //! - [`input`]: reads a cluster from a master's responses, and shapes of tasks from text.
 //! - [`fit`], [`moves`]: each answers one question.
+//! - [`procedures`]: the orders of drains, rebalances and removals of hosts.
 //! - [`place`]: the data structures of the searches.
 #![no_std]
 
@@ -22,5 +23,6 @@ pub mod input;
 pub mod lists;
 pub mod moves;
 pub mod place;
+pub mod procedures;
 
 pub use error::{InvalidValue, ReadError};

@@ -53,6 +53,9 @@ struct Shared {
     /// Actions that the core has denied, and that have yet to be written to the audit log. Each
     /// entry has the caller, the action, and the reason.
     denials: Mutex<Vec<[String; 3]>>,
+    /// The results of operations that have yet to be written to the audit log.
+    results: Mutex<Vec<String>>,
+    /// Signals a new denial or result.
     has_denials: Notify,
     /// When the current [`REFUSAL_INTERVAL`] started, and the causes that were audited in it.
     refusals: Mutex<Option<(Instant, BTreeSet<String>)>>,
@@ -187,6 +190,15 @@ impl Connections {
             self.0.has_denials.notify_one();
         }
     }
+
+    /// Likewise queues the result of an operation.
+    pub(crate) fn operation_ended(&self, result: String) {
+        let mut results = self.0.results.lock();
+        if results.len() < DENIALS_MAX {
+            results.push(result);
+            self.0.has_denials.notify_one();
+        }
+    }
 }
 
 fn name(kind: Kind) -> String {
@@ -254,6 +266,15 @@ impl PeerGuard {
                 });
                 self.gate
                     .audit(&caller, &action, StatusCode::FORBIDDEN, Some(&why));
+            }
+            let results = std::mem::take(&mut *shared.results.lock());
+            // An insecure cluster has no audit log.
+            if identity.is_some() {
+                for result in results {
+                    self.gate
+                        .audit_log()
+                        .record("tepui master", "end_operation", result);
+                }
             }
             tokio::select! {
                 changed = self.access.changed() => if changed.is_err() { return },

@@ -20,6 +20,7 @@ async function addresses() {
   const acts = {
     kill: `task=${framework}/cart.2`,
     drain: `agent=${agent}`,
+    "start-drain": `agent=${agent}`,
     deactivate: `agent=${agent}`,
     reactivate: `agent=${agent}`,
     "mark-gone": `agent=${agent}`,

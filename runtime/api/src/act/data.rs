@@ -1,73 +1,42 @@
 //! Previews how marking agents gone affects the apps with volumes on them. It queries the
 //! schedulers, because the masters may have no record of a lost agent's tasks.
 
+use super::operations::stored::Stored;
 use super::{Act, Preview};
-use crate::answer::Context;
 use crate::query::start;
-use crate::schedulers::volumes::{Volume, Volumes};
-use crate::schedulers::{Api, Calls, Connection, Stop};
+use crate::schedulers::storage::{Listed, Volume};
 
 /// The maximum number of volumes listed for one scheduler.
 const NAMED: usize = 10;
 
-/// The maximum number of schedulers that are queried for their volumes. The limit is low because a
-/// request handler may make only three rounds of calls to schedulers.
-const SCHEDULERS_MAX: usize = 3;
-
-/// Adds the effects on volumes to a preview. Returns `Err` with the scheduler calls that must be
-/// made first.
-pub(crate) fn add_effects(
-    context: &Context<'_>,
-    act: &Act,
-    preview: &mut Preview,
-) -> Result<(), Calls> {
+/// Adds the effects on the volumes of all schedulers to a preview.
+pub(crate) fn add_effects(all: &[Stored], act: &Act, preview: &mut Preview) {
     let Act::MarkGone { agents } = act else {
-        return Ok(());
+        return;
     };
-    let Some(first) = Connection::open(context, Api::Marathon, "") else {
-        return Ok(());
-    };
-    let others = first.scheduler().others.iter().map(|(id, _)| id.as_str());
-    let mut asked = 0;
-    for selector in [""].into_iter().chain(others) {
-        let Some(mut to) = Connection::open(context, Api::Marathon, selector) else {
-            continue;
-        };
-        let mut volumes = None;
-        if to.is_connected() && to.has_address() && asked < SCHEDULERS_MAX {
-            (0..asked).for_each(|_| to.skip_reply());
-            asked += 1;
-            match Volumes::read(&mut to) {
-                Ok(read) => volumes = Some(read),
-                Err(Stop::Calls(calls)) => {
-                    return Err(Calls {
-                        is_optional: true,
-                        ..calls
-                    });
-                }
-                Err(_) => {}
-            }
-        }
-        match volumes {
-            Some(volumes) => preview.effects.extend(effects(&volumes, agents)),
+    for stored in all {
+        match &stored.volumes {
+            Some(listed) => preview.effects.extend(effects(listed, agents)),
             None => preview.effects.push(format!(
                 "Warning: the scheduler {} has not listed its volumes. If it runs without \
                  --keep_volumes, an instance with a volume there restarts on an empty volume.",
-                start(&to.scheduler().name, 80)
+                start(&stored.scheduler, 80)
             )),
         }
     }
-    Ok(())
 }
 
-fn effects(all: &Volumes, agents: &[String]) -> Vec<String> {
+fn effects(all: &Listed, agents: &[String]) -> Vec<String> {
     let is_affected = |one: &&Volume| {
         agents.contains(&one.agent_id) && ["used", "idle"].contains(&one.state.as_str())
     };
     let affected: Vec<&Volume> = all.volumes.iter().filter(is_affected).collect();
     let mut effects = Vec::new();
     if all.reclaims_early.is_none() && !affected.is_empty() {
-        let apps = affected.iter().take(NAMED).map(|one| start(&one.app, 100));
+        let apps = affected
+            .iter()
+            .take(NAMED)
+            .map(|one| start(&one.app_id, 100));
         return vec![format!(
             "Warning: the scheduler runs an earlier release. It starts the instances of {} on \
              EMPTY volumes, and DELETES their data if the host returns. Upgrade it first.",
@@ -75,8 +44,8 @@ fn effects(all: &Volumes, agents: &[String]) -> Vec<String> {
         )];
     }
     for volume in affected.iter().take(NAMED) {
-        let app = start(&volume.app, 100);
-        effects.push(if all.keep_seconds == 0.0 && volume.state == "used" {
+        let app = start(&volume.app_id, 100);
+        effects.push(if all.keep_seconds == 0 && volume.state == "used" {
             format!(
                 "Warning: {app} restarts on an EMPTY volume, because its scheduler runs without \
                  --keep_volumes."
@@ -103,11 +72,10 @@ fn effects(all: &Volumes, agents: &[String]) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::schedulers::storage::Listed;
     use serde_json::{Value, json};
 
-    fn volumes(listed: Value) -> Volumes {
-        serde_json::from_value::<Listed>(listed).unwrap().into()
+    fn volumes(listed: Value) -> Listed {
+        serde_json::from_value(listed).unwrap()
     }
 
     #[test]

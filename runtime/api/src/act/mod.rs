@@ -4,6 +4,7 @@
 mod data;
 mod fit;
 mod form;
+pub mod operations;
 mod preemptible;
 mod preview;
 mod room;
@@ -36,6 +37,61 @@ pub enum Act {
         /// Whether the agents are marked gone once they are drained.
         #[serde(default)]
         mark_gone: bool,
+    },
+    /// Start an operation that drains agents. It first takes the instances of apps that receive
+    /// requests off the agents.
+    StartDrain {
+        agents: Vec<String>,
+        /// How long the remaining tasks may take to stop, in seconds. If absent, each task's own
+        /// grace period applies.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        grace: Option<u64>,
+        /// Whether the agents are marked gone once they are drained.
+        #[serde(default)]
+        mark_gone: bool,
+        /// Whether the instances of all apps are replaced before they stop.
+        #[serde(default)]
+        start_first: bool,
+        /// The time until the deadline, in seconds. With `start_first`, the time for the moves
+        /// instead, by default 600.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        timeout: Option<u64>,
+        /// The operation's id, so that a repeated request starts nothing new.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        id: Option<String>,
+    },
+    /// Start an operation that moves instances of apps, to balance the load of the agents.
+    Rebalance {
+        /// Only free capacity for the waiting instances of this app.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        app: Option<String>,
+        /// How many tasks move at a time, from 1 to 100. The default is 3.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        at_once: Option<u16>,
+        /// How long a replacement may take to become ready, in seconds. The default is 600.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        timeout: Option<u64>,
+        /// The operation's id, so that a repeated request starts nothing new.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        id: Option<String>,
+    },
+    /// Start an operation that drains a host of a secure cluster, removes its master, revokes it,
+    /// and marks its agent gone.
+    RemoveHost {
+        /// The host's id.
+        host: String,
+        /// Whether another host will replace it.
+        #[serde(default)]
+        replace: bool,
+        /// Whether to continue if a running host has volumes, or its tasks cannot move.
+        #[serde(default)]
+        force: bool,
+        /// The time until the deadline, in seconds. The default is 600.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        timeout: Option<u64>,
+        /// The operation's id, so that a repeated request starts nothing new.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        id: Option<String>,
     },
     /// Disable scheduling on agents.
     Deactivate { agents: Vec<String> },
@@ -104,7 +160,10 @@ impl Act {
     pub const fn verb(&self) -> Verb {
         match self {
             Act::Kill { .. } => Verb::KillTasks,
-            Act::Drain { .. } => Verb::DrainAgents,
+            Act::Drain { .. } | Act::StartDrain { .. } => Verb::DrainAgents,
+            // Only the plan says which apps move. The start checks the permission on those.
+            Act::Rebalance { .. } => Verb::ViewApps,
+            Act::RemoveHost { .. } => Verb::Administer,
             Act::Deactivate { .. } => Verb::DeactivateAgents,
             Act::Reactivate { .. } => Verb::ReactivateAgents,
             Act::MarkGone { .. } => Verb::MarkAgentsGone,
@@ -158,13 +217,16 @@ impl Act {
                     .collect()
             }
             Act::Drain { agents: ids, .. }
+            | Act::StartDrain { agents: ids, .. }
             | Act::Deactivate { agents: ids }
             | Act::Reactivate { agents: ids }
             | Act::MarkGone { agents: ids } => agents(ids),
             Act::Teardown { framework } | Act::ForgetFilters { framework } => {
                 vec![Object::Framework(framework.clone())]
             }
-            Act::ForgetScheduler { .. } => vec![Object::All],
+            Act::ForgetScheduler { .. } | Act::Rebalance { .. } | Act::RemoveHost { .. } => {
+                vec![Object::All]
+            }
             Act::Rescind { offers } => offers.iter().cloned().map(Object::Offer).collect(),
             Act::Quota { role, .. } | Act::Weight { role, .. } | Act::Preemptible { role, .. } => {
                 vec![Object::Role(role.clone())]

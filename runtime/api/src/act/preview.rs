@@ -47,6 +47,9 @@ pub struct Preview {
     /// For a drain: how many of the first `effects` describe what happens to the running tasks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub task_effects: Option<usize>,
+    /// For `start-drain`: names some of the apps that are taken off the agents first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub routed_apps: Option<String>,
     /// The pending capacity check, and the index in `effects` where its result goes.
     #[serde(skip)]
     pub room: Option<(usize, RoomQuestion)>,
@@ -108,7 +111,18 @@ pub(crate) fn preview(act: &Act, cluster: &Cluster) -> Result<Preview, String> {
             agents,
             grace,
             mark_gone,
+        }
+        | Act::StartDrain {
+            agents,
+            grace,
+            mark_gone,
+            ..
         } => drain(agents, *grace, *mark_gone, cluster)?,
+        // The plan has the whole preview.
+        Act::Rebalance { .. } | Act::RemoveHost { .. } => Preview {
+            page: link::to(&["agents"]),
+            ..Preview::default()
+        },
         Act::Deactivate { agents } => of_agents("Deactivate", agents, cluster, |_| {
             vec!["No new tasks start there. Running tasks are not affected.".to_string()]
         })?,
@@ -147,15 +161,7 @@ pub(crate) fn preview(act: &Act, cluster: &Cluster) -> Result<Preview, String> {
         Act::Schedule { .. } | Act::Down { .. } | Act::Up { .. } => maintenance(act, cluster),
     };
     let mut hasher = DefaultHasher::new();
-    // In a busy cluster the number of tasks changes constantly. Require a new confirmation only if
-    // far more tasks would stop than the preview showed.
-    let ends = preview.ends;
-    let about = if ends <= 10 {
-        ends as u32
-    } else {
-        10 + ends.ilog2()
-    };
-    (&preview.title, about).hash(&mut hasher);
+    (&preview.title, roughly(preview.ends)).hash(&mut hasher);
     match act {
         // These actions overwrite settings, so include the current settings in the hash. Then the
         // confirmation detects if another user has changed them since the preview.
@@ -169,6 +175,23 @@ pub(crate) fn preview(act: &Act, cluster: &Cluster) -> Result<Preview, String> {
     }
     preview.expect = format!("{:016x}", hasher.finish());
     Ok(preview)
+}
+
+/// Rounds a number of stopped tasks for a fingerprint. In a busy cluster it changes constantly, so
+/// a new confirmation is required only if far more tasks would stop than the preview showed.
+pub(super) const fn roughly(ends: usize) -> u32 {
+    if ends <= 10 {
+        ends as u32
+    } else {
+        10 + ends.ilog2()
+    }
+}
+
+/// A value for [`Preview::expect`].
+pub(super) fn fingerprint(effects: &str) -> String {
+    let mut hasher = DefaultHasher::new();
+    effects.hash(&mut hasher);
+    format!("{:016x}", hasher.finish())
 }
 
 fn kill(tasks: &[TaskName], cluster: &Cluster) -> Result<Preview, String> {

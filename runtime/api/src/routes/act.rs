@@ -1,6 +1,7 @@
 //! The handlers for changes of the cluster. A client first gets a preview, and then confirms it.
 
 use super::Body;
+use crate::act::operations::{self, PlannedAction, stored};
 use crate::act::{self, Act, Preview};
 use crate::answer::{Context, Given, Need, Parameters, Refusal, Stop};
 use crate::link;
@@ -32,11 +33,29 @@ pub enum Acted {
 }
 
 /// A change that the leader has applied.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ActDone {
     /// A sentence that describes what was done.
     pub done: String,
+    /// The id of the operation that carries out the change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operation: Option<String>,
+    /// For `rebalance`: a sentence that is true once the operation has succeeded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub success: Option<String>,
+}
+
+impl ActDone {
+    /// A change that is complete.
+    #[must_use]
+    pub const fn of(done: String) -> ActDone {
+        ActDone {
+            done,
+            operation: None,
+            success: None,
+        }
+    }
 }
 
 impl Body for ActRequest {
@@ -71,8 +90,25 @@ impl ActRequest {
     /// Reads a form of the web UI.
     pub fn of_form(context: &Context<'_>) -> Result<ActRequest, Refusal> {
         let body = Parameters::parse(context.request.body);
+        let mut act = act::read(&context.parameters, context.cluster).map_err(Refusal::Invalid)?;
+        // Until all nodes are upgraded, the web UI offers the immediate drain instead.
+        if let Act::StartDrain {
+            agents,
+            grace,
+            mark_gone,
+            ..
+        } = &act
+            && !context.is_json
+            && operations::why_unsupported(context).is_some()
+        {
+            act = Act::Drain {
+                agents: agents.clone(),
+                grace: *grace,
+                mark_gone: *mark_gone,
+            };
+        }
         Ok(ActRequest {
-            act: act::read(&context.parameters, context.cluster).map_err(Refusal::Invalid)?,
+            act,
             // Read the confirmation only from the body of a `POST`, so that following a link can
             // never apply a change.
             dry_run: context.request.method == super::Method::Get || body.get("confirmed") != "yes",
@@ -93,7 +129,31 @@ fn allowed(context: &Context<'_>, act: &Act) -> Result<(), Refusal> {
 /// Adds the effects that need the server's help.
 fn complete(context: &Context<'_>, act: &Act, preview: &mut Preview) -> Result<(), Stop> {
     preview.add_room(context)?;
-    Ok(act::add_effects(context, act, preview)?)
+    if let Some(why) = operations::why_unsupported(context) {
+        let warning = format!(
+            "Warning: all tasks stop at once, so requests to them can fail. `tepui drain` avoids \
+             that. {why}"
+        );
+        preview.effects.insert(0, warning);
+    }
+    if matches!(act, Act::MarkGone { .. }) {
+        act::add_effects(&stored::read(context, false)?, act, preview);
+    }
+    Ok(())
+}
+
+/// The preview without the effects of [`complete`]. If the change starts an operation, also returns
+/// what its confirmation does.
+fn planned<'a>(
+    context: &Context<'a>,
+    act: &Act,
+) -> Result<(Preview, Option<&'a PlannedAction>), Stop> {
+    let mut preview = act::preview(act, context.cluster).map_err(Refusal::Invalid)?;
+    if operations::identity(act).is_none() {
+        return Ok((preview, None));
+    }
+    let action = operations::complete(context, act, &mut preview)?;
+    Ok((preview, Some(action)))
 }
 
 /// Previews the change in the query.
@@ -110,7 +170,7 @@ pub fn preview(context: &Context<'_>) -> Result<Preview, Stop> {
     }
     let act = ActRequest::of_form(context)?.act;
     allowed(context, &act)?;
-    let mut preview = act::preview(&act, context.cluster).map_err(Refusal::Invalid)?;
+    let (mut preview, _) = planned(context, &act)?;
     complete(context, &act, &mut preview)?;
     Ok(preview)
 }
@@ -118,14 +178,26 @@ pub fn preview(context: &Context<'_>) -> Result<Preview, Stop> {
 pub fn apply(context: &Context<'_>, request: &ActRequest) -> Result<Acted, Stop> {
     let act = &request.act;
     allowed(context, act)?;
-    if let Some(Given::Acted(result)) = context.request.given {
-        let done = result.clone().map_err(Refusal::Rejected)?;
-        return Ok(Acted::Done(ActDone { done }));
+    match context.request.given {
+        Some(Given::Acted(result)) => {
+            let done = result.clone().map_err(Refusal::Rejected)?;
+            return Ok(Acted::Done(ActDone::of(done)));
+        }
+        Some(Given::Started(result)) => return Ok(Acted::Done(result.clone()?)),
+        _ => {}
     }
-    let mut preview = act::preview(act, context.cluster).map_err(Refusal::Invalid)?;
-    let mismatch = preview.mismatch(&request.expect, request.typed.as_deref());
+    let (mut preview, action) = planned(context, act)?;
+    let expect = match action {
+        // A running operation changes the effects, and this request adds none.
+        Some(PlannedAction::Continue(_)) => "",
+        _ => request.expect.as_str(),
+    };
+    let mismatch = preview.mismatch(expect, request.typed.as_deref());
     if !request.dry_run && mismatch.is_none() {
-        return Err(Need::Act(act.clone()).into());
+        return match action {
+            Some(action) => operations::start(action, &preview).map(Acted::Done),
+            None => Err(Need::Act(act.clone()).into()),
+        };
     }
     complete(context, act, &mut preview)?;
     match mismatch {

@@ -1,7 +1,6 @@
 //! Commands that change agents: `drain`, `deactivate`, `reactivate` and `mark-gone`.
 
-use super::moves::drain::start_first;
-use super::moves::routed;
+use super::moves::drain::{Begun, DrainRequest};
 use super::{Consent, change};
 use crate::changes::Changes;
 use crate::contexts::To;
@@ -20,9 +19,6 @@ use tepui_api::view::{AgentDetail, AgentRow};
 
 /// The maximum number of agents on one host that are examined to find the one with a given port.
 const SAME_HOST: usize = 100;
-
-/// How long `--start-first` waits for replacements, without `--timeout`.
-const MOVES_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Flags of commands that change agents.
 #[derive(Clone, Debug, Default, Args)]
@@ -188,29 +184,18 @@ pub fn each(
 
 pub fn drain(session: &mut Session<'_, '_>, flags: &Drain) -> Result<(), Failure> {
     let agents = found(session, &flags.agents.agents)?;
-    let act = Act::Drain {
+    let request = DrainRequest {
         agents: ids(&agents),
-        // Round up, since a fraction of a second would become zero.
-        grace: flags
-            .grace
-            .map(|grace| grace.as_millis().div_ceil(1000) as u64),
+        grace: flags.grace,
         mark_gone: flags.mark_gone,
+        start_first: flags.start_first,
+        timeout: flags.timeout,
+        consent: flags.agents.consent,
     };
-    let consent = flags.agents.consent;
-    let limit = flags.timeout.unwrap_or(MOVES_TIMEOUT);
-    // The part of the timeout that is used up, if the drain has started.
-    let used = if flags.start_first {
-        start_first(session, &ids(&agents), &act, consent, limit)?.then_some(Duration::ZERO)
-    } else {
-        routed::drain(session, &agents, &act, consent, flags.timeout)?
-    };
-    if let Some(used) = used
-        && flags.wait
-    {
-        let left = flags.timeout.map(|timeout| timeout.saturating_sub(used));
-        wait(session, agents, left)?;
+    match request.run(session)? {
+        Some(begun) if flags.wait => wait(session, agents, flags.timeout, begun),
+        _ => Ok(()),
     }
-    Ok(())
 }
 
 /// Waits until the agents are drained, and reports how many tasks are left.
@@ -218,8 +203,12 @@ fn wait(
     session: &mut Session<'_, '_>,
     mut agents: Vec<AgentRow>,
     timeout: Option<Duration>,
+    begun: Begun,
 ) -> Result<(), Failure> {
-    let mut changes = Changes::new(session, timeout);
+    let left = timeout.map(|timeout| timeout.saturating_sub(begun.used));
+    let mut changes = Changes::new(session, left);
+    // A caught signal does not end a read of the event stream.
+    changes.polls = begun.catches_interrupts;
     // The leader takes a moment to start the drain. Until then, the agent still shows as in use.
     let mut has_begun = vec![false; agents.len()];
     loop {
@@ -245,6 +234,10 @@ fn wait(
             return Ok(());
         }
         changes.wait(session)?;
+        if session.around.world.interrupts() > 0 {
+            let code = session.around.world.interrupt_code();
+            return Err(Failure::new(code, "interrupted. The drain continues"));
+        }
     }
 }
 

@@ -43,13 +43,13 @@ impl Hosts {
         match &self.verb {
             None => self.list(session),
             Some(Verb::Remove(flags)) => {
-                match hosts::remove(session, flags, self.question("Remove"))? {
+                match hosts::remove(session, flags, self.question(false))? {
                     Some(machine) => self.how.asking.done(session, &removed(&machine)),
                     None => Ok(()),
                 }
             }
             Some(Verb::Replace(flags)) => {
-                match hosts::remove(session, flags, self.question("Replace"))? {
+                match hosts::remove(session, flags, self.question(true))? {
                     Some(machine) => self.invite(session, &machine),
                     None => Ok(()),
                 }
@@ -66,9 +66,9 @@ impl Hosts {
         }
     }
 
-    fn question(&self, verb: &'static str) -> Question {
+    fn question(&self, is_replaced: bool) -> Question {
         Question {
-            verb,
+            is_replaced,
             yes: self.how.yes,
             json: self.how.asking.json,
         }

@@ -378,18 +378,23 @@ pub(super) fn describe(id: HostId, host: &Host) -> String {
     }
 }
 
-pub(super) fn list(call: &SecurityRequest) -> Vec<ListedHost> {
-    let names = call.master.security.host_names(&call.access.hosts);
-    let hosts = call.access.hosts.iter().map(|(id, host)| ListedHost {
-        id: id.to_string(),
-        name: names.by_host.get(&id.0).map(ToString::to_string),
-        names: host.names.clone(),
-        master: host.master.map(|master| master.0),
-        authority: host.authority,
-        joined: seconds(host.joined),
-        revoked: host.revoked.map(seconds),
-    });
-    hosts.collect()
+impl AccessManager {
+    /// All hosts that have joined the cluster.
+    #[must_use]
+    pub fn listed_hosts(&self) -> Vec<ListedHost> {
+        let all = self.access().hosts;
+        let names = self.host_names(&all);
+        let hosts = all.iter().map(|(id, host)| ListedHost {
+            id: id.to_string(),
+            name: names.by_host.get(&id.0).map(ToString::to_string),
+            names: host.names.clone(),
+            master: host.master.map(|master| master.0),
+            authority: host.authority,
+            joined: seconds(host.joined),
+            revoked: host.revoked.map(seconds),
+        });
+        hosts.collect()
+    }
 }
 
 pub(super) async fn revoke(call: &SecurityRequest) -> Outcome {

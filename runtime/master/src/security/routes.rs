@@ -244,7 +244,7 @@ async fn answer(call: &SecurityRequest, path: &str, is_post: bool) -> Outcome<Re
         api::JOIN => return with(&hosts::join(call).await?),
         api::RENEW => return with(&hosts::renew(call).await?),
         api::CERTIFICATE => return with(&hosts::certify(call).await?),
-        api::HOSTS => return with(&hosts::list(call)),
+        api::HOSTS => return with(&call.master.security.listed_hosts()),
         api::UPDATE_HOST => return with(&super::host_updates::update(call).await?),
         api::WHOIS => return with(&tokens::whois(call).await?),
         api::WHOAMI => return with(&tokens::whoami(&call.caller)),

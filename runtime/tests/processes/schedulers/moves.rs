@@ -1,6 +1,7 @@
 //! Tests the commands that move tasks between agents: `tepui drain --start-first` and `tepui
 //! rebalance`.
 
+mod operations;
 mod routed;
 mod volumes;
 

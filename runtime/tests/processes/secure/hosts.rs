@@ -197,6 +197,66 @@ fn a_running_host_is_removed_only_if_its_tasks_and_volumes_can_go() {
     cluster.says(&["reactivate", &cluster.hosts[0].ip, "--yes"]);
     contains(&cluster.says(&remove), "Removed two");
     assert_eq!(tasks(&cluster, 0, "/any", 1)[0]["host"], "127.0.0.1");
+    until("the audit log has the start and the result", || {
+        let lines = cluster.says(&["audit", "remove-host-"]);
+        (lines.contains("Remove the host two") && lines.contains("succeeded")).then_some(())
+    });
+}
+
+#[test]
+fn a_team_moves_only_its_own_apps_and_a_drain_names_no_others() {
+    let mut cluster = SecureCluster::start(&["--name=one"]);
+    agent(&cluster, "one");
+    for id in ["/shop/web", "/bank/web"] {
+        let app = json!({
+            "id": id, "cpus": 0.1, "mem": 32, "cmd": "exec sleep 600", "instances": 2,
+            "portDefinitions": [{ "port": 0 }],
+            "publish": [{ "domain": format!("{}.example", &id[1..5]), "tls": "none" }],
+        });
+        run_app(&cluster, &app);
+    }
+    cluster.join("agent", &["--name=two"]);
+    agent(&cluster, "two");
+    let login = |name: &str, permissions: Value| {
+        fs::write(cluster.path(name), cluster.principal(name, &permissions)).unwrap();
+        format!("--token_file={}", cluster.path(name).display())
+    };
+    let rules = json!([{ "action": "drain_agents", "allows": true }]);
+    let acls = json!({ "rules": rules, "permissive": false });
+    let viewer = login(
+        "viewer",
+        json!({ "may": ["view"], "apps": ["/shop/%"], "acls": acls }),
+    );
+    let team = login("team", json!({ "may": ["operate"], "apps": ["/shop/%"] }));
+
+    let preview = cluster.says(&["rebalance", "--dry-run", &viewer]);
+    assert!(
+        preview.contains("/shop/web") && !preview.contains("bank"),
+        "{preview}"
+    );
+    contains(
+        &fails(&cluster, 5, &["rebalance", "--yes", &viewer]),
+        "/shop/web",
+    );
+    fails(&cluster, 5, &["drain", "one", "--yes", &team]);
+    fails(
+        &cluster,
+        5,
+        &["drain", "one", "--yes", "--start-first", &viewer],
+    );
+    contains(&cluster.says(&["rebalance", "--yes", &team]), "Moved");
+
+    let drained = cluster.run(&["drain", "one", "--yes", &viewer]);
+    assert!(
+        drained.status.success() && !format!("{drained:?}").contains("bank"),
+        "{drained:?}"
+    );
+    let all = rows(&cluster, "operations");
+    assert!(
+        all[0]["author"] == "viewer" && all[1]["author"] == "team",
+        "{all:?}"
+    );
+    contains(&all[0]["notes"].to_string(), "Replaced bank_web.");
 }
 
 #[test]

@@ -4,8 +4,9 @@ use super::{Frame, html, page};
 use crate::html as h;
 use askama::Template;
 use tepui_api::act::{Act, Preview};
-use tepui_api::routes::act::{self, ActRequest, Acted};
-use tepui_api::{Context, Refusal, Response, Stop};
+use tepui_api::routes::act::{self, ActDone, ActRequest, Acted};
+use tepui_api::schedulers::with_query;
+use tepui_api::{Context, Refusal, Response, Stop, link};
 
 #[derive(Template)]
 #[template(path = "act.html")]
@@ -37,7 +38,29 @@ const SHOWN: &[&str] = &[
     "confirmed",
 ];
 
+/// A link to the preview of a variant of the change.
+struct Alternative {
+    label: &'static str,
+    address: String,
+}
+
 impl Form<'_> {
+    fn alternative(&self) -> Option<Alternative> {
+        let (label, option) = match self.act? {
+            Act::StartDrain {
+                start_first: false, ..
+            } => ("Replace the instances of all apps first…", "start_first"),
+            Act::RemoveHost { force: false, .. } if self.preview.button.is_empty() => {
+                ("Preview it with --force…", "force")
+            }
+            _ => return None,
+        };
+        let mut parameters = self.hidden.clone();
+        parameters.push((option, "yes"));
+        let address = with_query(&link::to(&["act"]), &parameters);
+        Some(Alternative { label, address })
+    }
+
     /// Whether the form's button applies the change, rather than showing a preview.
     fn is_final(&self) -> bool {
         self.act.is_some()
@@ -90,7 +113,16 @@ fn show(
 
 /// Shows the form for a change, with its preview.
 pub fn form(context: &Context<'_>) -> Result<Response, Stop> {
-    let preview = act::preview(context)?;
+    let preview = match act::preview(context) {
+        // The form says why the operation cannot start, and may offer an alternative.
+        Err(Stop::Refused(Refusal::Rejected(why) | Refusal::Unsupported(why))) => Preview {
+            title: String::from("This is not possible now"),
+            effects: vec![why],
+            page: link::to(&["agents"]),
+            ..Preview::default()
+        },
+        preview => preview?,
+    };
     let act = match context.parameters.get("do") {
         // The user has yet to describe the new window.
         "schedule" => None,
@@ -105,6 +137,10 @@ pub fn act(context: &Context<'_>) -> Result<Response, Stop> {
     let act = Some(&request.act);
     match act::apply(context, &request) {
         Ok(Acted::Preview(preview)) => Ok(show(context, 200, act, &preview, None)),
+        Ok(Acted::Done(ActDone {
+            operation: Some(id),
+            ..
+        })) => Ok(Response::redirect(link::to(&["operations", &id]))),
         Ok(Acted::Done(result)) => page(&Done {
             frame: Frame::new(context, "", result.done.trim_end_matches('.')),
             page: &act::page_after(context, &request.act),

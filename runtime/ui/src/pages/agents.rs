@@ -15,6 +15,8 @@ struct ListPage<'a> {
     list: Listing<'a>,
     map: &'a Map,
     states: Vec<(AgentState, u32)>,
+    /// Whether an app scheduler has tasks, which a rebalance could move.
+    has_apps: bool,
 }
 
 #[derive(Template)]
@@ -57,6 +59,7 @@ pub fn list(context: &Context<'_>) -> Result<Response, Stop> {
                 list,
                 map: &map,
                 states,
+                has_apps: tepui_api::reserve::schedulers(cluster).next().is_some(),
             },
         )
     })
@@ -72,16 +75,38 @@ pub fn one(context: &Context<'_>) -> Result<Response, Stop> {
     };
     let mut buttons = match view.row.state {
         AgentState::InUse | AgentState::DiskFull | AgentState::Unlisted => vec![
-            button("Drain…", Verb::DrainAgents, "drain"),
+            button("Drain…", Verb::DrainAgents, "start-drain"),
             button("Deactivate…", Verb::DeactivateAgents, "deactivate"),
         ],
-        AgentState::Draining | AgentState::Drained | AgentState::Deactivated => {
+        // A drain that has timed out or was interrupted leaves the agent deactivated.
+        AgentState::Deactivated => vec![
+            button("Drain…", Verb::DrainAgents, "start-drain"),
+            button("Reactivate…", Verb::ReactivateAgents, "reactivate"),
+        ],
+        AgentState::Draining | AgentState::Drained => {
             vec![button("Reactivate…", Verb::ReactivateAgents, "reactivate")]
         }
         _ => Vec::new(),
     };
     if view.row.state != AgentState::Gone {
         buttons.push(button("Mark gone…", Verb::MarkAgentsGone, "mark-gone"));
+    }
+    if let Some(host) = &view.row.host_id
+        && view.row.state != AgentState::Gone
+    {
+        for (label, act) in [
+            ("Replace host…", "replace-host"),
+            ("Remove host…", "remove-host"),
+        ] {
+            let parameters = [("do", act), ("host", host.as_str())];
+            buttons.push(Button::of_act(
+                context,
+                label,
+                Verb::Administer,
+                &Object::All,
+                &parameters,
+            ));
+        }
     }
     let name = view.row.shown();
     let frame = Frame::new(context, "agents", if name.is_empty() { id } else { name });

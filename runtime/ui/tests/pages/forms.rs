@@ -2,10 +2,12 @@
 
 use crate::html::{Tag, read};
 use crate::{TestRequest, text};
+use tepui_api::act::operations::PlanFacts;
 use tepui_api::act::{Act, Preview};
 use tepui_api::model::Cluster;
 use tepui_api::sample::{self, Size};
-use tepui_api::{Answer, Need, Response};
+use tepui_api::{Answer, Given, Need, Refusal, Response};
+use tepui_export::Export;
 
 /// Returns the fields of the page's form, as a browser would submit them. `typed` overrides the
 /// values of some fields.
@@ -50,7 +52,6 @@ fn act(cluster: &Cluster, body: &str) -> Act {
 #[test]
 fn draining_takes_two_steps() {
     let cluster = sample::cluster(Size::Small);
-    // Open the form as the list of agents does, with several agents selected.
     let form =
         TestRequest::post("/ui/act", "agent=d3f1-S1&agent=d3f1-S2&do=drain").answer(&cluster);
     let page = text(&form);
@@ -71,6 +72,38 @@ fn draining_takes_two_steps() {
         matches!(posted, Answer::Done(_)),
         "the query cannot confirm"
     );
+}
+
+#[test]
+fn the_drain_button_starts_an_operation_unless_a_node_runs_the_previous_release() {
+    let cluster = sample::cluster(Size::Small);
+    let link = "/ui/act?do=start-drain&agent=d3f1-S1";
+    let Answer::Needs(Need::Plan(question)) = TestRequest::get(link).send(&cluster, None) else {
+        panic!("it needs a plan");
+    };
+    let plan = question.answer(&PlanFacts::default(), &|| Ok(Export::default()));
+    let planned = Given::Planned(plan.map(Box::new));
+    let unsupported = Given::Planned(Err(Refusal::Unsupported("Upgrade it first.".into())));
+    let form = |given| match TestRequest::get(link).send(&cluster, Some(given)) {
+        Answer::Done(response) => response,
+        other => panic!("{other:?}"),
+    };
+    let confirm = |form: &Response, given| {
+        TestRequest::post("/ui/act", &filled(form, &[])).send(&cluster, Some(given))
+    };
+    let safe = form(&planned);
+    assert!(matches!(
+        confirm(&safe, &planned),
+        Answer::Needs(Need::Start(_))
+    ));
+    let immediate = form(&unsupported);
+    assert!(text(&immediate).contains("all tasks stop at once"));
+    assert!(matches!(
+        confirm(&immediate, &unsupported),
+        Answer::Needs(Need::Act(Act::Drain { .. }))
+    ));
+    // A user who has confirmed the safe drain must see the warning first.
+    assert!(matches!(confirm(&safe, &unsupported), Answer::Done(page) if page.status == 409));
 }
 
 #[test]

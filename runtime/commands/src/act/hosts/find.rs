@@ -6,19 +6,11 @@ use crate::list::{ListRequest, path};
 use crate::session::Session;
 use serde::Deserialize;
 use std::collections::HashMap;
+use tepui_api::act::operations::removal::{Member, master_of, name_of};
 use tepui_api::model::{AgentState, host_alone};
 use tepui_api::query::LIMIT_MAX;
 use tepui_api::view::{AgentRow, List};
 use tepui_security::api::{self, ListedHost};
-
-/// One of the cluster's masters, in the leader's response to `/masters`.
-#[derive(Clone, Debug, Deserialize)]
-pub struct Member {
-    pub id: u32,
-    pub address: String,
-    pub leads: bool,
-    pub answers: bool,
-}
 
 pub fn members(session: &mut Session<'_, '_>) -> Result<Vec<Member>, Failure> {
     #[derive(Deserialize)]
@@ -43,8 +35,7 @@ pub struct Machine {
 impl Machine {
     /// The host's name, or else its address.
     pub fn name(&self) -> &str {
-        let name = self.host.name.as_ref().or(self.host.names.first());
-        name.unwrap_or(&self.host.id)
+        name_of(&self.host)
     }
 
     pub fn is_removed(&self) -> bool {
@@ -125,20 +116,11 @@ pub fn machine(
         }
         let had_agent = !agents.is_empty();
         agents.retain(|agent| agent.state != AgentState::Gone);
-        // A host that joins at the address of a revoked master takes over that master's number.
-        let is_heir = |other: &ListedHost| {
-            other.id != host.id && other.master == host.master && other.revoked.is_none()
-        };
-        let member = members.iter().find(|one| Some(one.id) == host.master);
-        let member = match member {
-            Some(_) if hosts.iter().any(is_heir) => None,
-            member => member.cloned(),
-        };
         found.push(Machine {
             host: host.clone(),
             agents,
             had_agent,
-            member,
+            member: master_of(host, &hosts, members).cloned(),
         });
     }
     choose(found, wanted)

@@ -1,5 +1,9 @@
 //! Performs the changes that operators request in the web UI.
 
+mod start;
+
+pub(super) use start::{plan, start};
+
 use super::mirror::copy::host_alone;
 use super::{UiRequest, audit};
 use crate::http::master::MasterHttp;
@@ -11,7 +15,7 @@ use tepui_api::model::{Amounts, Limit};
 use tepui_api::time::Moment;
 use tepui_core::ids::{AgentId, FrameworkId, TaskId};
 use tepui_core::master::Input;
-use tepui_core::message::operator::{Amount, QuotaConfig, Request, WeightConfig};
+use tepui_core::message::operator::{Amount, QuotaConfig, Refusal, Request, WeightConfig};
 use tepui_core::model::{DrainConfig, MachineId, Unavailability, Window};
 use tepui_core::placement::is_marked;
 use tepui_core::resources::Role;
@@ -54,8 +58,8 @@ pub(crate) async fn perform(
     let done = audit::summary(&requests);
     let mut failures = Vec::new();
     for request in requests {
-        if let Err(why) = ask(master, request).await {
-            failures.push(why);
+        if let Err(why) = submit(master, request).await {
+            failures.push(tepui_api::text::ended(&why.to_string()));
         }
     }
     let outcome = match failures.len() {
@@ -137,21 +141,15 @@ async fn preserve_other_resources(master: &MasterHttp, role: &str, requests: &mu
     }
 }
 
-async fn ask(master: &MasterHttp, request: Request) -> Result<(), String> {
-    let mut expected = master
-        .requests
-        .expect_answer()
-        .ok_or("Too many requests are waiting. Try again.")?;
+async fn submit(master: &MasterHttp, request: Request) -> Result<(), Refusal> {
+    let busy = || Refusal::Busy(String::from("Too many requests are waiting. Try again."));
+    let mut expected = master.requests.expect_answer().ok_or_else(busy)?;
     let id = expected.id;
-    let ending = || String::from("This master is shutting down. Try again.");
+    let ending = || Refusal::Busy(String::from("This master is shutting down. Try again."));
     if !master.node.input(Input::Operator { id, request }).await {
         return Err(ending());
     }
-    match expected.answered().await {
-        None => Err(ending()),
-        Some(Ok(_)) => Ok(()),
-        Some(Err(why)) => Err(tepui_api::text::ended(&why.to_string())),
-    }
+    expected.answered().await.ok_or_else(ending)?.map(drop)
 }
 
 /// Converts an action of the web UI to requests for the leader.

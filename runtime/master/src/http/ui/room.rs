@@ -8,9 +8,9 @@ use tepui_export::Source;
 use tepui_process::access::Caller;
 use tokio::sync::Semaphore;
 
-/// Allows only one capacity check to run at a time, because each holds an export of the cluster in
-/// memory.
-static TURN: Semaphore = Semaphore::const_new(1);
+/// Allows only one capacity check or plan to run at a time, because each holds an export of the
+/// cluster in memory.
+pub static TURN: Semaphore = Semaphore::const_new(1);
 
 pub async fn answer(master: &MasterHttp, caller: &Caller, question: RoomQuestion) -> RoomAnswer {
     if !caller.may(Action::ViewCluster, &Object::endpoint(tepui_export::PATH)) {

@@ -17,6 +17,7 @@ use tepui_api::time::{MINUTE, Moment};
 use tepui_core::master::Notice;
 use tepui_core::master::leading::Notice as Of;
 use tepui_core::model::{ClaimState, DrainState, TaskState};
+use tepui_core::procedure::Outcome;
 use tepui_core::time::Wall;
 use tepui_process::http::client;
 
@@ -256,6 +257,22 @@ fn event_of(notice: &Notice, me: impl Fn() -> u32) -> Option<Event> {
             master(format!("Master {} gives up its leadership: {why}.", me()))
         }
         Notice::TakingOver { .. } => master(format!("Master {} {notice}.", me())),
+        Notice::Cluster(Of::Procedure {
+            id,
+            outcome: Some(outcome),
+            ..
+        }) => {
+            let result = match outcome {
+                Outcome::Succeeded => "has succeeded",
+                Outcome::Failed => "has failed",
+                Outcome::TimedOut => "has timed out",
+                Outcome::Cancelled => "was cancelled",
+            };
+            Some(event(
+                EventKind::Operator,
+                format!("Operation {id} {result}."),
+            ))
+        }
         Notice::Cluster(notice) => of_agent(notice)
             .map(|(id, text)| Event {
                 agent_id: Some(Arc::from(id)),

@@ -34,7 +34,7 @@ fn a_plain_drain_moves_published_apps_first() {
     let preview = says(&site, &["drain", &first, "--dry-run"]);
     assert!(preview.contains("instances of /web are moved"), "{preview}");
     let (_, rehearsal, _) = run(&site, &["rehearse", "--drain", &first, "--runs=1"]);
-    assert!(rehearsal.contains("/web, which is not"), "{rehearsal}");
+    assert!(rehearsal.contains("tries to move /web"), "{rehearsal}");
 
     let (code, out, errors) = without_gap(&site, api, &["drain", &first, "--yes", "--wait"]);
     assert!(code == 0 && out.contains("is drained"), "{out}{errors}");
