@@ -3,13 +3,14 @@ use crate::act::operations::Flags;
 use crate::failure::Failure;
 use crate::find::{nothing, short};
 use crate::leader;
-use crate::list::{Column, Kind, ListRequest, Page, Terms, list, number, path, text, wide};
+use crate::list::{Column, Kind, ListRequest, Page, Terms, list, number, path, term, text, wide};
 use crate::session::Session;
 use crate::table::Cell;
 use crate::text::{Tone, age, clock, command, plain, toned};
 use serde_json::json;
 use tepui_api::query::LIMIT_MAX;
-use tepui_api::view::OperationRow;
+use tepui_api::schedulers::{AppDetail, with_query};
+use tepui_api::view::{List, OperationRow};
 
 const COLUMNS: &[Column<OperationRow>] = &[
     text("OPERATION", |row, _| (&*row.id).into()),
@@ -107,6 +108,24 @@ pub fn one(session: &mut Session<'_, '_>, start: &str) -> Result<OperationRow, F
             command(&["operations", start])
         ))),
     }
+}
+
+/// Describes each running operation about the app's volumes. A scheduler of an earlier release has
+/// none, so a failure is ignored.
+pub fn of_app(session: &mut Session<'_, '_>, view: &AppDetail) -> Vec<String> {
+    let filter = format!("state=running {}", term("subject", '=', &view.app.id));
+    let list = path(KIND.path, &ListRequest::first(&filter, LIMIT_MAX));
+    let list = with_query(&list, &[("framework", &view.scheduler.framework_id)]);
+    let found: List<OperationRow> = session.view(&list).unwrap_or_default();
+    let sentences = found.items.iter().map(|row| {
+        let show = command(&["operations", &row.id]);
+        format!(
+            "The {} is running ({}): see `{show}`.",
+            row.title(),
+            row.phase
+        )
+    });
+    sentences.collect()
 }
 
 fn show(session: &mut Session<'_, '_>, row: &OperationRow) -> Result<(), Failure> {

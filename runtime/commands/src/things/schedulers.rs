@@ -447,6 +447,7 @@ pub fn why(session: &mut Session<'_, '_>, name: &str, json: bool) -> Result<bool
     let mut not_reachable = None;
     if let Some(view) = find::<AppDetail>(session, "apps", name) {
         let forced_stop = crate::act::schedulers::notices::why(session, &view);
+        let operations = super::operations::of_app(session, &view);
         let AppDetail {
             app, last_failure, ..
         } = view;
@@ -458,6 +459,7 @@ pub fn why(session: &mut Session<'_, '_>, name: &str, json: bool) -> Result<bool
             app.summary()
         );
         sentences.push(state);
+        sentences.extend(operations);
         if app.progress.status == "waiting" {
             sentences.extend(attention::of_agents(session));
         }

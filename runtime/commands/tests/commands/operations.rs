@@ -62,6 +62,14 @@ fn a_silent_scheduler_is_reported_and_satisfies_no_condition() {
 }
 
 #[test]
+fn why_names_the_operation_of_an_app() {
+    let mut place = Place::new(Size::Small);
+    let mut names_it = |app| place.run(&["why", app]).out.contains("move-5be07a61");
+    assert!(names_it("/shop/db"));
+    assert!(!names_it("/shop/web"));
+}
+
+#[test]
 fn a_failure_is_noted_until_the_operation_is_repeated() {
     let mut place = Place::new(Size::Small);
     let note = "The rebalance of /shop/search, /shop/web has timed out";

@@ -51,6 +51,11 @@ fn a_drain_is_shown_and_cancelled_according_to_permissions() {
         cluster.run(&["operations", "watch", "mine"]).status.code(),
         Some(1)
     );
+    let metrics = admin.get(master, "/metrics").text();
+    assert!(
+        metrics.contains(r#"tepui_operations{state="cancelled"} 1"#),
+        "{metrics}"
+    );
     let timeline = admin.get(master, "/tepui/v1/timeline").text();
     assert!(timeline.contains("Cancelled operation mine."), "{timeline}");
     let audit = admin.get(master, "/security/audit").text();

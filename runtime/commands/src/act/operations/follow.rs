@@ -387,7 +387,8 @@ impl Follower {
         }
         let text = plain(row.latest());
         if self.is_interrupted(session) && row.has_outcome(Outcome::Cancelled) {
-            return Err(advised(&interrupted(session), &text));
+            let Failure { code, message, .. } = interrupted(session);
+            return Err(Failure::new(code, format!("{message}: {text}")));
         }
         let code = if row.has_outcome(Outcome::TimedOut) {
             code::TIMEOUT
