@@ -82,7 +82,7 @@ fn a_recovery_says_when_the_replaced_volume_can_be_deleted() {
 
 /// A scheduler that has a backup of /shop/db, and that has started the operation `started`.
 fn with_operations(call: &Call, started: &str) -> Reply {
-    let backup = json!({ "id": "b-1", "appId": "/shop/db", "volumeId": "v-1", "takenAt": 0 });
+    let backup = json!({ "id": "b-1", "appId": "/shop/db", "volumeId": "v-1" });
     let body = match (call.method, &*call.path) {
         (_, "/v2/backups") => json!({ "backups": [backup], "volumes": [] }),
         (_, "/v2/operations?dryRun=true") => json!({

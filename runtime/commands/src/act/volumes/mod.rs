@@ -372,6 +372,8 @@ fn list(session: &mut Session<'_, '_>, mut all: Vec<Volume>, flags: &Flags) -> R
     });
     table.write(session.around.out, rows.collect())?;
     if (all.iter()).any(|one| one.state == "replaced" && one.kept_until.is_none()) {
+        // Otherwise the hint would appear above the table.
+        session.around.out.flush()?;
         session.hint(format_args!(
             "A replaced volume without a time in KEPT UNTIL does not expire. It may have data that \
              its app lacks: `tepui volumes undelete ID` recovers it, and `tepui volumes wipe ID` \

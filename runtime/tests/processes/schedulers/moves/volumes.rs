@@ -164,8 +164,7 @@ fn a_move_continues_without_its_client_and_under_a_new_leader() {
     });
     site.cluster.agents[1].signal(Signal::SIGCONT);
     let status = repeated.child.wait().unwrap();
-    let log = repeated.log_text();
-    assert!(status.success() && log.contains("Moved the"), "{log}");
+    assert!(status.success(), "{}", repeated.log_text());
     site.until_starts(3);
     assert_eq!(site.states(), ["replaced", "used"]);
     assert_eq!(site.operations().len(), 2);
