@@ -146,6 +146,9 @@ fn describe(route: &Route, operation: &Operation, generators: &mut Generators) -
         described["requestBody"] = json!({ "required": true, "content": content });
         add_errors(&mut described, &[408, 409, 413]);
     }
+    if operation.id == "preview_cancellation" {
+        add_errors(&mut described, &[409]);
+    }
     if operation.id == "download_task_file" {
         add_errors(&mut described, &[410]);
     }
