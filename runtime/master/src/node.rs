@@ -103,6 +103,12 @@ impl MasterPorts {
         if let Notice::Cluster(leading::Notice::Denied { who, action, why }) = notice {
             self.connections.denied(who, action, why);
         }
+        if let Notice::Cluster(leading::Notice::Procedure { id, outcome, .. }) = notice
+            && let Some(outcome) = outcome
+        {
+            let result = format!("operation {id}: {}", outcome.name());
+            self.connections.operation_ended(result);
+        }
         self.counters.noticed(now, notice);
         self.events.noticed(notice);
         self.mirror.changes().noticed(notice);

@@ -1,12 +1,14 @@
 //! Connects the procedures with the master's log, its elections and its readers.
 
 use super::context::Context;
+use super::requests::check_support;
 use crate::ids::MasterId;
 use crate::log::membership::MASTERS_MAX;
 use crate::log::{self, ChangeState};
 use crate::master::MasterNode;
 use crate::master::state::MasterState;
 use crate::message::hosts::HostOrder;
+use crate::message::operator::Refusal;
 use crate::procedure::{ProcedureId, ProcedureView};
 use crate::time::Now;
 use crate::wire;
@@ -34,6 +36,20 @@ impl MasterNode {
         match &self.state {
             MasterState::Leading(serving) => Some(&serving.procedures.running.get(id)?.order),
             _ => None,
+        }
+    }
+
+    /// Checks whether a procedure about hosts could start, for the preview of one. Only the leader
+    /// can tell.
+    ///
+    /// # Errors
+    /// [`Refusal::Unsupported`], as for the start.
+    pub fn check_procedure_support(&self) -> Result<(), Refusal> {
+        match &self.state {
+            MasterState::Leading(serving) => {
+                check_support(self.earlier_master(), &serving.elections, &self.registry)
+            }
+            _ => Ok(()),
         }
     }
 

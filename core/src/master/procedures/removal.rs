@@ -211,7 +211,11 @@ fn revoke(order: &RemovalOrder, turn: &mut Turn<'_, '_>) -> Option<Action> {
         }
     }
     if is_complete {
-        let text = format!("Removed the host {}.", order.name);
+        let name = &order.name;
+        let mut text = format!("Removed the host {name}.");
+        if order.is_replaced {
+            text += &format!(" `tepui hosts replace {name}` prints the line for its successor.");
+        }
         turn.finish(Outcome::Succeeded, &text);
     }
     None

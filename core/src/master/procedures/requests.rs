@@ -4,14 +4,15 @@ use super::context::{Context, may_have_apps};
 use super::record::{HostRecord, HostStage};
 use super::store::{self, ProcedureWrite};
 use super::{Procedures, RunningProcedure, removal};
-use crate::ids::AgentId;
+use crate::ids::{AgentId, MasterId};
+use crate::master::elections::Elections;
 use crate::message::hosts::{
     AGENTS_MAX, AT_ONCE_MAX, DrainOrder, HostOrder, MOVES_MAX, RebalanceOrder, RemovalOrder,
     RemovedHost,
 };
 use crate::message::operator::{Refusal, Request};
 use crate::procedure::{Outcome, Phase, Procedure, ProcedureId, RUNNING_MAX, Start};
-use crate::registry::SCHEDULERS_MAX;
+use crate::registry::{Registry, SCHEDULERS_MAX};
 use crate::wire;
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -83,7 +84,7 @@ impl Procedures {
             );
             return Err(Refusal::Conflict(why));
         }
-        check_support(cx)?;
+        check_support(cx.earlier_master, cx.elections, cx.registry)?;
         if self.running.len() >= RUNNING_MAX {
             return Err(Refusal::Busy(format!(
                 "{RUNNING_MAX} operations are running: see `tepui operations`, and try again later"
@@ -171,12 +172,16 @@ impl Procedures {
     }
 }
 
-fn check_support(cx: &Context<'_>) -> Result<(), Refusal> {
-    let why = if let Some(master) = cx.earlier_master {
+pub(super) fn check_support(
+    earlier_master: Option<MasterId>,
+    elections: &Elections,
+    registry: &Registry,
+) -> Result<(), Refusal> {
+    let why = if let Some(master) = earlier_master {
         format!("master {} runs an earlier release", master.0)
-    } else if let Some((name, address)) = cx.elections.earlier_instance(&may_have_apps) {
+    } else if let Some((name, address)) = elections.earlier_instance(&may_have_apps) {
         format!("the instance of {name} at {address} runs an earlier release")
-    } else if !store::is_available(cx.registry) {
+    } else if !store::is_available(registry) {
         return Err(Refusal::Unsupported(format!(
             "operations need one of the {SCHEDULERS_MAX} records for replicated schedulers: free \
              one with `tepui forget-scheduler`"

@@ -3,10 +3,11 @@
 
 use crate::http::classic::metrics::METRICS;
 use crate::http::master::MasterHttp;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use tepui_core::access::{Action, Object};
 use tepui_core::ids::{FrameworkId, TaskId};
-use tepui_core::message::hosts::HostOrder;
+use tepui_core::message::hosts::{DrainMethod, HostOrder};
 use tepui_core::message::operator::Request;
 use tepui_core::model::{FrameworkInfo, ResourceOperation, TaskInfo};
 use tepui_core::resources::Resources;
@@ -124,13 +125,7 @@ impl MasterHttp {
                 }
                 None => whole(Action::KillTasks),
             },
-            Request::StartProcedure { order, .. } => match &**order {
-                HostOrder::Drain(drain) if drain.config.mark_gone => {
-                    whole(Action::DrainAgents).and_then(|()| whole(Action::MarkAgentsGone))
-                }
-                HostOrder::Drain(_) => whole(Action::DrainAgents),
-                HostOrder::Rebalance(_) | HostOrder::Remove(_) => whole(Action::Administer),
-            },
+            Request::StartProcedure { order, .. } => of_procedure(caller, order),
             Request::RemoveScheduler { .. }
             | Request::ChangeAccess(_)
             | Request::CancelProcedure { .. } => whole(Action::Administer),
@@ -180,6 +175,29 @@ fn each(caller: &Caller, action: Action, mut objects: Vec<Object<'_>>) -> Decisi
     objects
         .iter()
         .try_for_each(|object| decide(caller, action, object))
+}
+
+/// A plain drain needs no permission on apps, because it only treats their tasks more gently than
+/// `DRAIN_AGENT` does.
+fn of_procedure(caller: &Caller, order: &HostOrder) -> Decision {
+    let whole = |action| decide(caller, action, &Object::CLUSTER);
+    match order {
+        HostOrder::Drain(drain) => {
+            if matches!(drain.method, DrainMethod::StartFirst { .. }) {
+                whole(Action::DeactivateAgents)?;
+            }
+            if drain.config.mark_gone {
+                whole(Action::MarkAgentsGone)?;
+            }
+            whole(Action::DrainAgents)
+        }
+        HostOrder::Rebalance(plan) => {
+            let apps = BTreeSet::from_iter(plan.moves.iter().map(|one| one.app.as_str()));
+            let apps = apps.into_iter().map(Object::app);
+            each(caller, Action::KillTasks, apps.collect())
+        }
+        HostOrder::Remove(_) => whole(Action::Administer),
+    }
 }
 
 fn of_operation(caller: &Caller, operation: &ResourceOperation) -> Decision {

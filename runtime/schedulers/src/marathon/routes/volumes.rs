@@ -32,6 +32,7 @@ pub async fn list(call: &Call) -> Answer {
         let listed = Listed {
             keep_seconds: config.keep_volumes.as_secs(),
             reclaims_early: Some(config.reclaim != Reclaim::Never),
+            keeps_replaced: true,
             volumes: recorded
                 .chain(strays.iter().map(write::volume::stray))
                 .collect(),
