@@ -1,6 +1,8 @@
 //! The calls that [`super::AgentJobs`] makes to agents, and their results.
 
-use crate::api::{BackupCommand, BackupLabel, Request, StoredBackup, Transfer, VolumeSet};
+use crate::api::{
+    BackupCommand, BackupLabel, ExchangedVolume, Request, StoredBackup, Transfer, VolumeSet,
+};
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -63,8 +65,19 @@ pub enum AgentRequest {
     },
     /// Fails unless the volumes exist with their data. Answered by [`AgentResponse::Inspected`].
     Inspect(VolumeSet),
+    /// The same, but also fails unless the agent can connect to this other one.
+    InspectAndReach(VolumeSet, Arc<Agent>),
     /// Fetches an export into the transfer's spare, which must be empty.
     Fill(Arc<Transfer>, Export),
+    /// Exchanges the directories of two volumes once. Answered by [`AgentResponse::Exchanged`].
+    Exchange {
+        /// Names the spare, which is on the same agent as the other volume.
+        transfer: Arc<Transfer>,
+        /// The volume that has the data at first.
+        from: ExchangedVolume,
+        /// Whether to take the exchange back, and to forbid it from now on.
+        is_undone: bool,
+    },
 }
 
 /// An archive that an agent has agreed to send.
@@ -98,6 +111,11 @@ pub enum AgentResponse {
     Inspected {
         /// True even if that archive had no files.
         is_filled: bool,
+    },
+    /// Which volume of an exchange has the data.
+    Exchanged {
+        /// False if the original volume has it.
+        is_in_spare: bool,
     },
 }
 

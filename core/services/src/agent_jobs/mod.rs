@@ -17,7 +17,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
-use tepui_core::procedure::TIMEOUT_MAX;
+use tepui_core::procedure::{Phase, TIMEOUT_MAX};
 use tepui_core::time::{Time, doubled};
 use tepui_workload::Agent;
 
@@ -34,6 +34,8 @@ const SETTLING: Duration = Duration::from_secs(15);
 /// The first pause is short, because an instance may be down meanwhile.
 const RETRY_FIRST: Duration = Duration::from_millis(10);
 const RETRY_MAX: Duration = Duration::from_millis(200);
+/// The longest pause between two attempts to take an exchange back.
+const UNDO_RETRY_MAX: Duration = Duration::from_secs(3);
 /// The maximum length of a backup's id or of a volume's key in a listing.
 const NAME_BYTES_MAX: usize = 512;
 
@@ -190,7 +192,16 @@ impl AgentJobs {
             unreachable!("the job has a call");
         };
         let is_not_ready = matches!(&result, Err(error) if error.kind == AgentErrorKind::NotReady);
+        let is_taken_back = matches!(result, Ok(AgentResponse::Exchanged { is_in_spare: false }));
         job.state = match &job.work {
+            // Until the agent confirms this, no task may start on either volume.
+            Work::Transfer(transfer)
+                if transfer.step.phase() == Phase::Undoing && !is_taken_back =>
+            {
+                let delay = doubled(RETRY_FIRST, job.retries, UNDO_RETRY_MAX);
+                job.retries = job.retries.saturating_add(1);
+                self.call(&job.work, job.work.first_request(), delay)
+            }
             Work::Transfer(_) if is_not_ready && job.waited < SETTLING => {
                 let delay = doubled(RETRY_FIRST, job.retries, RETRY_MAX);
                 job.retries += 1;
@@ -279,8 +290,18 @@ impl Work {
                 command: copy.command.clone(),
             },
             Work::Transfer(transfer) => match &transfer.step {
+                TransferStep::Check(Some(source)) if source.agent.id != transfer.spare.agent.id => {
+                    AgentRequest::InspectAndReach(transfer.spare.clone(), Arc::clone(&source.agent))
+                }
                 TransferStep::Check(_) | TransferStep::ConfirmUpload => {
                     AgentRequest::Inspect(transfer.spare.clone())
+                }
+                TransferStep::Exchange(from) | TransferStep::ExchangeBack(from) => {
+                    AgentRequest::Exchange {
+                        transfer: Arc::clone(transfer),
+                        from: from.clone(),
+                        is_undone: transfer.step.phase() == Phase::Undoing,
+                    }
                 }
                 TransferStep::CopyVolumes(volumes) => AgentRequest::ExportVolumes {
                     volumes: volumes.clone(),
@@ -339,7 +360,8 @@ impl Work {
                 Next::Call(AgentRequest::Fill(Arc::clone(transfer), export(ticket)))
             }
             (Work::Transfer(transfer), AgentResponse::Inspected { is_filled }) => {
-                let is_of_spare = matches!(&call.request, AgentRequest::Inspect(volumes)
+                let is_of_spare = matches!(&call.request,
+                    AgentRequest::Inspect(volumes) | AgentRequest::InspectAndReach(volumes, _)
                     if volumes.key == transfer.spare.key);
                 match &transfer.step {
                     TransferStep::Check(Some(source)) if is_of_spare => {
@@ -351,6 +373,12 @@ impl Work {
                     }
                     _ => Next::Finish(Ok(0)),
                 }
+            }
+            (Work::Transfer(transfer), AgentResponse::Exchanged { is_in_spare: false })
+                if transfer.step.phase() != Phase::Undoing =>
+            {
+                let why = format!("{} has not handed the data over", call.agent.hostname);
+                Next::Finish(Err(CopyFailure::Target(why)))
             }
             (_, AgentResponse::Stored(bytes)) => Next::Finish(Ok(bytes)),
             _ => Next::Finish(Ok(0)),

@@ -15,13 +15,16 @@ use tepui_workload::Agent;
 /// How long an upload continues without a [`ProcedureRequest::Renew`].
 pub const UPLOAD_LEASE: Duration = Duration::from_secs(30);
 
-/// A request about the procedures that move and restore volumes.
+/// A request about the procedures that move, restore, import and convert volumes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum ProcedureRequest {
     /// Starts a procedure. The answer to a dry run is [`super::Reply::Plan`].
     Start(Arc<ProcedureOrder>),
     /// Undoes a procedure that has not swapped its volumes yet.
     Cancel(ProcedureId),
+    /// Stops waiting for an agent to take back the exchange of a conversion that has ended. The
+    /// original volume can then be used, although it may be empty. The new one is kept.
+    Abandon(ProcedureId),
     /// The client is still uploading.
     Renew(ProcedureId),
     /// The agent has accepted the client's upload.
@@ -65,16 +68,32 @@ pub struct ProcedureOrder {
 /// What a procedure is to do.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum VolumeWork {
-    /// Moves an attached volume to another agent.
+    /// Moves an attached volume to another agent. A named volume takes its whole set along.
     Move {
         /// The volume's key.
         volume: Arc<str>,
         /// The new agent.
         to: AgentId,
     },
+    /// Moves the set of a named volume, which may have no data yet.
+    MoveNamed {
+        /// The volume's id.
+        volume: PathId,
+        /// The new agent.
+        to: AgentId,
+    },
+    /// Gives the data of an app's volumes, or of a named volume, to new named volumes.
+    Convert {
+        /// The app or the named volume.
+        from: PathId,
+        /// One entry for each of its volumes.
+        to: Vec<ConvertedVolume>,
+        /// Whether the new volumes have no size, and so need no free space.
+        is_unsized: bool,
+    },
     /// Replaces a volume with earlier data.
     Restore {
-        /// The app.
+        /// The app or the named volume.
         app: PathId,
         /// Where the data comes from.
         from: RestoreSource,
@@ -86,6 +105,15 @@ pub enum VolumeWork {
     },
 }
 
+/// A named volume that a conversion creates.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConvertedVolume {
+    /// The path of the app's volume that it continues. Not needed if there is only one.
+    pub path: Option<String>,
+    /// The id of the new named volume.
+    pub id: PathId,
+}
+
 /// Where the data of a restore comes from.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RestoreSource {
@@ -93,8 +121,18 @@ pub enum RestoreSource {
     NewestBackup,
     /// The backup with this id. It may be of another app.
     Backup(Arc<str>),
-    /// A file that the client sends to the agent.
+    /// A saved volume that the client sends to the agent.
     Upload,
+    /// Any tar file that the client sends to the agent.
+    Import,
+}
+
+impl RestoreSource {
+    /// Whether the client sends the data.
+    #[must_use]
+    pub const fn is_uploaded(&self) -> bool {
+        matches!(self, RestoreSource::Upload | RestoreSource::Import)
+    }
 }
 
 impl VolumeWork {
@@ -102,17 +140,24 @@ impl VolumeWork {
     #[must_use]
     pub const fn kind(&self) -> Kind {
         match self {
-            VolumeWork::Move { .. } => Kind::Move,
+            VolumeWork::Move { .. } | VolumeWork::MoveNamed { .. } => Kind::Move,
+            VolumeWork::Convert { .. } => Kind::Convert,
+            VolumeWork::Restore {
+                from: RestoreSource::Import,
+                ..
+            } => Kind::Import,
             VolumeWork::Restore { .. } => Kind::Restore,
         }
     }
 
-    /// The app whose volume is replaced. `None` if the key of a move names no app.
+    /// The app or named volume that the work is about. `None` if the key of a move names neither.
     #[must_use]
     pub fn app(&self) -> Option<PathId> {
         match self {
             VolumeWork::Move { volume, .. } => PathId::of_volume(volume),
-            VolumeWork::Restore { app, .. } => Some(app.clone()),
+            VolumeWork::MoveNamed { volume: id, .. }
+            | VolumeWork::Convert { from: id, .. }
+            | VolumeWork::Restore { app: id, .. } => Some(id.clone()),
         }
     }
 
@@ -120,9 +165,14 @@ impl VolumeWork {
     #[must_use]
     pub fn chooses_agent(&self) -> bool {
         match self {
-            VolumeWork::Move { .. } => false,
-            VolumeWork::Restore { from, agent, .. } => {
-                agent.is_none() && *from != RestoreSource::Upload
+            VolumeWork::Move { .. } | VolumeWork::MoveNamed { .. } | VolumeWork::Convert { .. } => {
+                false
+            }
+            VolumeWork::Restore {
+                app, from, agent, ..
+            } => {
+                // A named volume may need an agent before it has any data.
+                agent.is_none() && (!from.is_uploaded() || app.is_named_volume())
             }
         }
     }
@@ -174,8 +224,12 @@ pub struct VolumePlan {
     pub target_name: String,
     /// One entry for each new volume. Empty if the volume of a move is on the target already.
     pub copies: Vec<PlannedCopy>,
-    /// The backup that a restore uses.
+    /// The backup that a restore uses for the volume that it is about.
     pub backup: Option<Arc<Backup>>,
+    /// The apps that stop and start again because they mount, or will mount, one of the volumes.
+    pub apps: Vec<PathId>,
+    /// For a conversion: sentences about the user's file, and about existing backups.
+    pub advice: Option<String>,
     /// What the user should know before confirming.
     pub warnings: Vec<PlanWarning>,
 }
@@ -183,8 +237,10 @@ pub struct VolumePlan {
 /// One new volume of a [`VolumePlan`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PlannedCopy {
-    /// The app that gets the volume.
+    /// The app or named volume that gets the data.
     pub app: PathId,
+    /// The backup that it gets.
+    pub backup: Option<Arc<Backup>>,
     /// `None` if the app has no volume yet.
     pub replaced: Option<ReplacedVolume>,
     /// Whether an instance runs on the new volume afterwards.
@@ -248,8 +304,10 @@ pub enum RefusalReason {
 pub struct VolumeProcedure {
     /// What all kinds of procedures have.
     pub view: ProcedureView,
-    /// The apps whose volumes it replaces.
+    /// The apps and named volumes whose data it changes, or that are in the same set.
     pub apps: Vec<PathId>,
+    /// The apps that mount those named volumes.
+    pub mounting: Vec<PathId>,
     /// The backup that it restores.
     pub backup: Option<Arc<Backup>>,
     /// The agent of the new volumes.
@@ -258,4 +316,9 @@ pub struct VolumeProcedure {
     pub volumes: Vec<(Arc<str>, Option<Arc<str>>)>,
     /// Where the client must send its file now.
     pub upload: Option<VolumeSet>,
+    /// Whether only the free space of the disk limits that file.
+    pub is_unsized: bool,
+    /// Whether it is not known which volume of a conversion has the data. This can outlast the
+    /// procedure: see [`ProcedureRequest::Abandon`].
+    pub is_unsettled: bool,
 }

@@ -40,6 +40,8 @@ pub struct Transfer {
     pub spare: VolumeSet,
     /// See [`super::ProcedureOrder::keeps_set_id`].
     pub keeps_set_id: bool,
+    /// Whether only the free space of the disk limits the data.
+    pub is_unsized: bool,
     /// What to do.
     pub step: TransferStep,
 }
@@ -47,7 +49,7 @@ pub struct Transfer {
 /// What a [`Transfer`] does.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TransferStep {
-    /// Checks that the spare exists, and that the volumes to be moved can be read.
+    /// Checks that the spare exists, and that its agent can read the volumes to be moved.
     Check(Option<VolumeSet>),
     /// Fills the spare from these volumes. Fails if a task uses them meanwhile.
     CopyVolumes(VolumeSet),
@@ -55,6 +57,21 @@ pub enum TransferStep {
     CopyBackup(Arc<Backup>),
     /// Checks that a client has filled the spare.
     ConfirmUpload,
+    /// Gives the directory of this volume to the spare. After a failure, it is unknown which of
+    /// them has the data.
+    Exchange(ExchangedVolume),
+    /// Takes back that exchange if it has happened, and forbids it otherwise. This never fails, but
+    /// is repeated until the agent confirms it.
+    ExchangeBack(ExchangedVolume),
+}
+
+/// A single volume on the agent of a spare.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExchangedVolume {
+    /// The role of its reservation.
+    pub role: Role,
+    /// Its persistence id.
+    pub id: String,
 }
 
 impl TransferStep {
@@ -63,7 +80,10 @@ impl TransferStep {
     pub const fn phase(&self) -> Phase {
         match self {
             TransferStep::Check(_) => Phase::Preparing,
-            TransferStep::CopyVolumes(_) | TransferStep::CopyBackup(_) => Phase::Copying,
+            TransferStep::CopyVolumes(_)
+            | TransferStep::CopyBackup(_)
+            | TransferStep::Exchange(_) => Phase::Copying,
+            TransferStep::ExchangeBack(_) => Phase::Undoing,
             TransferStep::ConfirmUpload => Phase::Uploading,
         }
     }

@@ -1,25 +1,23 @@
 //! Everything that enters or leaves [`Procedures`].
 
-use super::progress::Ending;
-use super::record::{DataOrigin, Record, SourceVolume, VolumePair};
-use super::{Procedures, Running, plan, refusal};
+use super::record::{Ending, Record};
+use super::{Procedures, Rewrite, Running, refusal};
 use crate::Writes;
 use crate::api::{
-    Answer, CopyFailure, Error, Event, Output, ProcedureOrder, ProcedureRequest, RefusalReason,
-    Reply, RestoreSource, UPLOAD_LEASE, VolumePlan, VolumeWork,
+    Answer, CopyFailure, Error, Event, Output, ProcedureRequest, RefusalReason, Reply, UPLOAD_LEASE,
 };
-use crate::definition::PathId;
+use crate::definition::{Definition, PathId};
 use crate::deployments::Deployments;
-use crate::service::{Shared, VolumeHosts};
+use crate::service::Shared;
 use crate::volumes::{Apps, Volumes};
 use alloc::collections::BTreeSet;
 use alloc::format;
-use alloc::string::{String, ToString};
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 use tepui_core::ids::AgentId;
-use tepui_core::procedure::{Outcome, Phase, Procedure, ProcedureId, RUNNING_MAX, TIMEOUT_MAX};
+use tepui_core::procedure::{Outcome, Phase, ProcedureId};
 use tepui_core::time::{Now, Time};
 
 /// A change outside this machine. An order for an unknown app or volume has no effect.
@@ -28,9 +26,24 @@ pub enum Order<'a> {
     Hold(&'a PathId, &'a Arc<str>, &'a ProcedureId),
     /// End the hold on this volume.
     Release(&'a PathId, &'a Arc<str>),
+    /// Kill all tasks of this app and launch none, or close this named volume.
+    HoldWhole(&'a PathId, &'a ProcedureId),
+    ReleaseWhole(&'a PathId),
+    /// Let this spare no longer expire, because it may get the only copy of some data.
+    ProtectSpare(&'a Arc<str>),
+    /// Keep this spare as an unused named volume.
+    KeepSpare(&'a Arc<str>),
+    /// Delete the emptied `source`, change the definitions, and attach the spares.
+    /// [`Host::check_rewrite`] must have accepted that.
+    Convert {
+        rewrite: &'a Rewrite,
+        source: &'a Arc<str>,
+        spares: &'a [Arc<str>],
+    },
     /// Delete this volume if it is still a spare.
     DeleteSpare(&'a Arc<str>),
-    /// Attach a spare in place of `source`. [`Volumes::check_attach`] must have accepted that.
+    /// Attach a spare in place of `source`. [`Volumes::check_attach`] must have accepted that,
+    /// unless `source` is the data of an unused named volume.
     Swap {
         spare: &'a Arc<str>,
         source: Option<&'a Arc<str>>,
@@ -47,15 +60,19 @@ pub trait Host {
     fn apply(&mut self, order: Order<'_>, now: Now, step: &mut Writes);
 
     /// Requests a spare that is kept for at least `time`, and returns its key.
-    /// [`Volumes::check_spares`] must have accepted that.
+    /// [`Volumes::check_spares`] must have accepted that. The catalog need not have `definition`.
     fn add_spare(
         &mut self,
-        app: &PathId,
+        definition: &Definition,
         on: &AgentId,
         time: Duration,
         now: Now,
         step: &mut Writes,
     ) -> Arc<str>;
+
+    /// Validates the change of a conversion, and returns the definitions of its new volumes, in
+    /// their order.
+    fn check_rewrite(&self, rewrite: &Rewrite, now: Now) -> Result<Vec<Arc<Definition>>, Error>;
 
     /// What the app's tasks are waiting for.
     fn why_not_ready(&self, app: &PathId, now: Now) -> Option<String>;
@@ -90,7 +107,9 @@ impl Turn<'_> {
     /// Requests a spare that does not expire before `deadline`.
     pub(super) fn add_spare(&mut self, app: &PathId, on: &AgentId, deadline: Time) -> Arc<str> {
         let time = deadline.since(self.now.mono);
-        self.host.add_spare(app, on, time, self.now, self.step)
+        let definition = self.view().definition(app).expect("it was checked");
+        self.host
+            .add_spare(&definition, on, time, self.now, self.step)
     }
 }
 
@@ -100,6 +119,7 @@ impl Procedures {
         match request {
             ProcedureRequest::Start(order) => return self.start(&order, turn),
             ProcedureRequest::Cancel(id) => self.cancel(&id, turn)?,
+            ProcedureRequest::Abandon(id) => self.abandon(&id, turn)?,
             ProcedureRequest::Renew(id) => {
                 if let Some(running) = self.awaiting_upload(&id)? {
                     running.wait_ends = Some(turn.now.mono + UPLOAD_LEASE);
@@ -126,11 +146,15 @@ impl Procedures {
     pub fn advance(&mut self, turn: &mut Turn<'_>) {
         let mut index = 0;
         while let Some(running) = self.running.get_mut(index) {
-            match running.advance(turn) {
-                Some(ending) => self.end(index, &ending, turn),
-                None => index += 1,
+            let is_over = match running.advance(turn) {
+                Some(ending) => self.end(index, ending, turn),
+                None => false,
+            };
+            if !is_over {
+                index += 1;
             }
         }
+        self.apply_holds(turn);
         let transfers = self.current_transfers(turn.view());
         if transfers != self.transfers {
             self.transfers = transfers;
@@ -142,10 +166,12 @@ impl Procedures {
     /// When [`Self::advance`] must be called at the latest.
     pub fn deadline(&self) -> Option<Time> {
         let next = |running: &Running| match running.wait_ends {
-            Some(at) => at.min(running.deadline),
-            None => running.deadline,
+            // The undoing continues after the deadline.
+            at if running.record.common.phase == Phase::Undoing => at,
+            Some(at) => Some(at.min(running.deadline)),
+            None => Some(running.deadline),
         };
-        self.running.iter().map(next).min()
+        self.running.iter().filter_map(next).min()
     }
 
     /// Refuses to attach a spare that a procedure is filling, because the app would start on a part
@@ -159,111 +185,17 @@ impl Procedures {
         Ok(())
     }
 
-    fn start(&mut self, order: &ProcedureOrder, turn: &mut Turn<'_>) -> Answer {
-        let id = &order.start.id;
-        let subjects = Vec::from_iter(order.work.app().map(|app| app.to_string()));
-        if let Some(earlier) = self.record(id).filter(|_| !order.dry_run) {
-            if earlier.common.kind == order.work.kind() && earlier.common.subjects == subjects {
-                return Ok(Reply::Done);
+    /// Refuses to wipe a spare that may have the only copy of the data.
+    pub fn check_wipe(&self, key: &str) -> Result<(), Error> {
+        for record in self.before_swap().filter(|record| record.is_unsettled()) {
+            if record.pairs.iter().any(|one| *one.spare == *key) {
+                return Err(conflict_with(
+                    record,
+                    "may have put the only copy of its data there",
+                ));
             }
-            let message = format!("another operation has the ID {id}: choose a new one");
-            return Err(refusal(RefusalReason::Conflict, message));
         }
-        let is_involved = |record: &Record| {
-            let mut own = record.common.subjects.iter();
-            own.any(|app| subjects.contains(app))
-        };
-        if let Some(other) = self.before_swap().find(|record| is_involved(record)) {
-            let what = format!("is changing a volume of {}", other.subject());
-            return Err(conflict_with(other, &what));
-        }
-        if self.running.len() >= RUNNING_MAX {
-            let message = format!("{RUNNING_MAX} operations are running: wait for one to end");
-            return Err(refusal(RefusalReason::Conflict, message));
-        }
-        let plan = plan::plan(order, turn.view())?;
-        if order.dry_run {
-            return Ok(Reply::Plan(Arc::new(plan)));
-        }
-        // An earlier procedure that only waits for its instance cannot be cancelled, and must not
-        // prevent the restore that repairs the app.
-        if !plan.copies.is_empty()
-            && let Some(index) = self.running.iter().position(|one| is_involved(&one.record))
-        {
-            let why = format!("the operation {id} started before the instance was ready");
-            self.end(index, &Ending::failed(why), turn);
-        }
-        self.begin(order, plan, subjects, turn);
-        Ok(Reply::Done)
-    }
-
-    fn begin(
-        &mut self,
-        order: &ProcedureOrder,
-        plan: VolumePlan,
-        subjects: Vec<String>,
-        turn: &mut Turn<'_>,
-    ) {
-        let now = turn.now;
-        let kind = order.work.kind();
-        let start = order.start.clone();
-        let common = Procedure::new(start, kind, subjects, Phase::Preparing, now.wall);
-        let deadline = now.mono + common.time_left(now.wall);
-        let origin = match (&order.work, plan.backup) {
-            (VolumeWork::Move { .. }, _) => DataOrigin::Sources,
-            (_, Some(backup)) => DataOrigin::Backup(backup),
-            (VolumeWork::Restore { from, .. }, None) => {
-                assert_eq!(*from, RestoreSource::Upload, "a plan names its backup");
-                DataOrigin::Upload
-            }
-        };
-        let mut record = Record {
-            common,
-            term: turn.view().apps.term,
-            end_serial: 0,
-            wait: order.wait.min(TIMEOUT_MAX),
-            keeps_set_id: order.keeps_set_id,
-            origin,
-            target: plan.target,
-            target_name: plan.target_name,
-            apps: Vec::new(),
-            pairs: Vec::new(),
-            is_holding: false,
-            restarts: 0,
-            is_uploaded: false,
-        };
-        if plan.copies.is_empty() {
-            let app = record.subject();
-            let text = format!("The volume of {app} is already on {}.", record.target_name);
-            record.common.finish(now.wall, Outcome::Succeeded, &text);
-            return self.archive(record, turn);
-        }
-        for copy in plan.copies {
-            let definition = turn.view().apps.catalog.app(&copy.app);
-            let config = definition.expect("it was planned").last_config_change_at;
-            if record.apps.iter().all(|(app, _)| *app != copy.app) {
-                record.apps.push((copy.app.clone(), config));
-            }
-            record.pairs.push(VolumePair {
-                spare: turn.add_spare(&copy.app, &record.target, deadline),
-                source: copy.replaced.map(|replaced| SourceVolume {
-                    earlier_absence: turn.view().volumes.absence(&replaced.agent.id),
-                    key: replaced.key,
-                    agent: replaced.agent,
-                    was_absent: replaced.absence.is_some(),
-                }),
-                app: copy.app,
-            });
-        }
-        let mut running = Running {
-            record,
-            deadline,
-            wait_ends: None,
-            done: BTreeSet::new(),
-            inherited: None,
-        };
-        running.enter(Phase::Preparing, turn);
-        self.running.push(running);
+        Ok(())
     }
 
     fn position(&self, id: &ProcedureId) -> Option<usize> {
@@ -285,9 +217,9 @@ impl Procedures {
         let record = self.existing(id)?;
         if record.has_swapped() {
             let message = format!(
-                "the operation {id} cannot be cancelled, because {} already has the new volume. \
-                 `tepui volumes undelete` switches back to the previous one",
-                record.subject()
+                "the operation {id} cannot be cancelled, because {} already has the new volume.{}",
+                record.subject(),
+                record.way_back()
             );
             return Err(refusal(RefusalReason::Conflict, message));
         }
@@ -297,7 +229,19 @@ impl Procedures {
                 outcome: Outcome::Cancelled,
                 why: String::from("the operation was cancelled"),
             };
-            self.end(index, &ending, turn);
+            self.end(index, ending, turn);
+        }
+        Ok(())
+    }
+
+    fn abandon(&mut self, id: &ProcedureId, turn: &mut Turn<'_>) -> Result<(), Error> {
+        // The agent gets its time to respond first.
+        if self.existing(id)?.common.is_running() {
+            return self.cancel(id, turn);
+        }
+        if let Some(index) = self.position(id) {
+            let ending = self.running[index].give_up();
+            self.end(index, ending, turn);
         }
         Ok(())
     }
@@ -338,22 +282,37 @@ impl Procedures {
                 self.running[index].done.insert(spare);
             }
             Err(CopyFailure::Source(why) | CopyFailure::Target(why)) => {
-                self.end(index, &Ending::failed(crate::plain_text(&why)), turn);
+                self.end(index, Ending::failed(crate::plain_text(&why)), turn);
             }
         }
     }
 
-    fn end(&mut self, index: usize, ending: &Ending, turn: &mut Turn<'_>) {
-        let record = self.running.remove(index).finish(ending, turn);
+    /// Ends a procedure. Returns false if it stays, because an agent must undo something first.
+    pub(super) fn end(&mut self, index: usize, ending: Ending, turn: &mut Turn<'_>) -> bool {
+        if self.running[index].record.is_unsettled() {
+            self.running[index].begin_undoing(ending, turn);
+            return false;
+        }
+        let record = self.running.remove(index).finish(&ending, turn);
         self.archive(record, turn);
+        true
     }
 }
 
-fn conflict_with(record: &Record, what: &str) -> Error {
+pub(super) fn conflict_with(record: &Record, what: &str) -> Error {
     let id = &record.common.id;
-    let message = format!(
-        "the operation {id} {what}. Watch it with `tepui operations watch {id}`, or cancel it with \
-         `tepui operations cancel {id}`"
-    );
-    refusal(RefusalReason::Conflict, message)
+    let remedy = match record.common.is_running() {
+        true => format!(
+            "Watch it with `tepui operations watch {id}`, or cancel it with `tepui operations \
+             cancel {id}`"
+        ),
+        false => format!(
+            "It waits for {}: see `tepui operations watch {id}`",
+            record.target_name
+        ),
+    };
+    refusal(
+        RefusalReason::Conflict,
+        format!("the operation {id} {what}. {remedy}"),
+    )
 }

@@ -1,17 +1,22 @@
-//! The procedures machine moves and restores volumes. Data is only ever copied into *spares*, which
-//! are then swapped in within one step. So an app has either all its old data or all its new data.
+//! The procedures machine moves, restores, imports and converts volumes. Data only ever goes into
+//! *spares*, which are then swapped in within one step. So an app has either all its old data or
+//! all its new data. A named volume moves with its whole set.
 //!
 //! | phase | ends when |
 //! |---|---|
 //! | `Preparing` | the spares exist, and the agents have confirmed that the copy can start |
-//! | `Stopping` (a move) | no task is left on the sources, which are *held*: none starts there |
-//! | `Copying` | the target agent has fetched the data, and the spares are swapped in |
-//! | `Uploading` | the agent confirms the client's upload, and the spares are swapped in |
-//! | `Starting` | the instances are ready on their new volumes |
+//! | `Stopping` | no task is left on the sources, which are *held*: none starts there |
+//! | `Copying` | the target agent has fetched the data, or has exchanged the directories |
+//! | `Uploading` | the agent confirms the client's upload |
+//! | `Starting` | the tasks are ready on the spares, which were swapped in at its beginning |
+//! | `Undoing` | the agent has taken the exchanges of a conversion back |
+//!
+//! A move or conversion stops the tasks before the copy. A restore or import does that afterwards,
+//! and only for a named volume: an instance's own task is stopped by the swap.
 //!
 //! Until the swap, any obstacle undoes the procedure in one step: the holds are released, and the
 //! spares are deleted. Only the leader that has ordered a copy accepts its result. A new leader
-//! starts the copy again, into new spares.
+//! starts the copy again, into new spares. An exchange needs more care: see [`conversion`].
 //!
 //! **State.** One [record](record::Record) for each procedure, under the key `step:operation:`.
 //!
@@ -24,19 +29,33 @@
 //! | module | contents |
 //! |---|---|
 //! | [`interface`] | inputs, outputs and the view of the apps |
+//! | [`scope`] | which apps and volumes a procedure concerns |
 //! | [`plan`] | the checks and choices before a start |
+//! | [`start`] | conflicts between procedures, and the first record |
 //! | [`record`] | what is stored |
 //! | [`progress`] | the phases, and the undoing |
+//! | [`obstacles`] | the changes that end a procedure |
+//! | [`conversion`] | the exchange of directories, and the new definitions |
+//! | [`holds`] | what stays stopped or closed |
+//! | [`messages`] | notes and results |
 //! | [`views`] | lists for users, the transfers, and the invariant |
 
+mod conversion;
+mod holds;
 mod interface;
+mod messages;
+mod obstacles;
 mod plan;
 mod progress;
 mod record;
+mod scope;
+mod start;
 mod views;
 
+pub use conversion::Rewrite;
 pub use interface::{Host, Order, Turn, View};
 pub use plan::agents_to_plan;
+pub use scope::Scope;
 
 use crate::api::{Error, RefusalReason, Transfer};
 use crate::keys::{self, PROCEDURE};
@@ -59,11 +78,14 @@ const AGENT_PORT: u16 = 5051;
 /// The running procedures, and the latest ones that have ended.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Procedures {
+    /// Also has the conversions that have ended, but are still unsettled.
     running: Vec<Running>,
     /// In the order of their end.
     ended: Vec<Record>,
     /// The work for agents as of the last step.
     transfers: Vec<Arc<Transfer>>,
+    /// The holds as of the last step.
+    held: BTreeSet<holds::Held>,
 }
 
 /// A procedure that has not ended, with what only this leader knows.
@@ -112,7 +134,7 @@ impl Procedures {
         let mut all = Procedures::default();
         for (_, bytes) in keys::with_prefix(entries, PROCEDURE) {
             let record: Record = wire::decode(bytes)?;
-            if !record.common.is_running() {
+            if !record.common.is_running() && !record.is_unsettled() {
                 all.ended.push(record);
                 continue;
             }
@@ -134,6 +156,10 @@ impl Procedures {
             });
         }
         all.ended.sort_by_key(|record| record.end_serial);
+        let holds = all.holds().into_iter();
+        all.held = holds
+            .map(|(app, key, _)| (app.clone(), Some(Arc::clone(key))))
+            .collect();
         Ok(all)
     }
 

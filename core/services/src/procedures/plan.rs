@@ -2,14 +2,16 @@
 
 mod backups;
 mod capacity;
+mod conversion;
+mod sets;
 
-use super::{View, place, refusal};
+use super::{Host, Scope, View, place, refusal};
 use crate::Reclaim;
 use crate::api::{
-    AgentReport, Error, PlanWarning, PlannedCopy, Presence, ProcedureOrder, RefusalReason,
-    ReplacedVolume, RestoreSource, VolumePlan, VolumeState, VolumeView, VolumeWork,
+    AgentReport, Error, ExchangedVolume, PlanWarning, PlannedCopy, Presence, ProcedureOrder,
+    RefusalReason, ReplacedVolume, RestoreSource, VolumePlan, VolumeState, VolumeView, VolumeWork,
 };
-use crate::definition::{App, PathId};
+use crate::definition::{App, Definition, PathId};
 use crate::service::Service;
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -19,6 +21,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 use tepui_core::ids::AgentId;
 use tepui_core::procedure::Kind;
+use tepui_core::time::Now;
 use tepui_workload::Agent;
 
 /// The key and the agent of an attached volume.
@@ -33,87 +36,181 @@ struct Planner<'a> {
     volumes: Vec<VolumeView>,
 }
 
+/// A plan, with the parts that users do not see.
+pub(super) struct Planned {
+    pub plan: VolumePlan,
+    /// The named volumes whose data is replaced.
+    pub closed: Vec<PathId>,
+    /// For each copy of a conversion: its definition, and the volume whose directory it gets.
+    pub exchanges: Vec<(Arc<Definition>, ExchangedVolume)>,
+}
+
+impl From<VolumePlan> for Planned {
+    fn from(plan: VolumePlan) -> Planned {
+        Planned {
+            plan,
+            closed: Vec::new(),
+            exchanges: Vec::new(),
+        }
+    }
+}
+
 /// See [`crate::Services::agents_to_plan`].
 pub fn agents_to_plan(work: &VolumeWork, view: View<'_>) -> BTreeSet<AgentId> {
     let mut agents = BTreeSet::new();
+    let mut owners = Scope::of(work, view).owners;
     match work {
         VolumeWork::Move { volume, to } => {
             agents.insert(to.clone());
             agents.extend(view.apps.attached_agent(volume).map(|one| one.id.clone()));
+            // The other instances of an app do not matter.
+            owners.retain(PathId::is_named_volume);
         }
+        VolumeWork::MoveNamed { to, .. } => drop(agents.insert(to.clone())),
+        VolumeWork::Convert { .. } => {}
         VolumeWork::Restore {
             app, from, agent, ..
         } => {
             agents.extend(agent.clone());
-            let service = view.apps.services.get(app);
-            let own = service.into_iter().flat_map(Service::reservations);
-            agents.extend(own.map(|(_, agent)| agent.id.clone()));
-            let stored = match from {
-                RestoreSource::NewestBackup => view.volumes.backups_of_app(app),
-                RestoreSource::Backup(id) => Vec::from_iter(view.volumes.backup(id)),
-                RestoreSource::Upload => Vec::new(),
-            };
+            let mut stored = Vec::new();
+            if let RestoreSource::Backup(id) = from {
+                stored.extend(view.volumes.backup(id));
+            }
+            for id in &owners {
+                if id != app || *from == RestoreSource::NewestBackup {
+                    stored.extend(view.volumes.backups_of_app(id));
+                }
+            }
             agents.extend(stored.iter().map(|backup| backup.agent.id.clone()));
         }
     }
+    let volumes = owners.iter().flat_map(|id| view.current_volumes(id));
+    agents.extend(volumes.map(|(_, agent)| agent.id.clone()));
     agents
 }
 
+fn missing(id: &PathId, kind: Kind, view: View<'_>) -> Error {
+    let has_backups = kind == Kind::Restore && !view.volumes.backups_of_app(id).is_empty();
+    let (mut message, remedy) = match id.is_named_volume() {
+        true => (
+            format!("there is no volume {}", id.shown()),
+            "add it to `volumes` of its group",
+        ),
+        false => (
+            format!("{}", Error::NoApp(id.clone())),
+            "run its definition with `instances: 0`",
+        ),
+    };
+    if has_backups {
+        message.push_str(&format!(". It has backups: {remedy} first"));
+    }
+    refusal(RefusalReason::Missing, message)
+}
+
 /// Checks an order, and makes the choices that it leaves open.
-pub(super) fn plan(order: &ProcedureOrder, view: View<'_>) -> Result<VolumePlan, Error> {
+pub(super) fn plan(
+    order: &ProcedureOrder,
+    scope: &Scope,
+    host: &dyn Host,
+    now: Now,
+) -> Result<Planned, Error> {
+    let view = host.view();
     let id = match &order.work {
         VolumeWork::Move { volume, .. } => {
             PathId::of_volume(volume).ok_or_else(|| Error::NoVolume(volume.as_ref().into()))?
         }
-        VolumeWork::Restore { app, .. } => app.clone(),
+        work => work.app().expect("only a key can be invalid"),
     };
-    let Some((definition, service)) = view.apps.catalog.app(&id).zip(view.apps.services.get(&id))
-    else {
-        let mut message = format!("{}", Error::NoApp(id.clone()));
-        if order.work.kind() == Kind::Restore && !view.volumes.backups_of_app(&id).is_empty() {
-            message.push_str(". It has backups: run its definition with `instances: 0` first");
-        }
-        return Err(refusal(RefusalReason::Missing, message));
+    let Some(definition) = view.definition(&id) else {
+        return Err(missing(&id, order.work.kind(), view));
     };
+    // An unused volume has no service, and neither has an app that waits for its first step.
+    let without_volumes = Service::new(id.clone());
     let planner = Planner {
         order,
         view,
         app: &definition.app,
-        service,
+        service: view.apps.services.get(&id).unwrap_or(&without_volumes),
         volumes: view.volumes.volumes(view.apps),
     };
-    if !definition.app.is_resident() {
-        let message = format!("{id} has no persistent volume");
-        return Err(refusal(RefusalReason::Unfit, message));
-    }
-    let plan = match &order.work {
-        VolumeWork::Move { volume, to } => planner.plan_move(volume, to)?,
+    planner.refuse_without_volume()?;
+    let is_named = id.is_named_volume();
+    let planned = match &order.work {
+        VolumeWork::Move { volume, to } if !is_named => planner.plan_move(volume, to)?.into(),
+        VolumeWork::Move { volume, .. } if view.current_set(volume).is_none() => {
+            let key = crate::plain_text(volume);
+            let message = format!("{key} is not the current volume of {}", id.shown());
+            return Err(refusal(RefusalReason::Unfit, message));
+        }
+        VolumeWork::MoveNamed { .. } if !is_named => {
+            return Err(refusal(
+                RefusalReason::Unfit,
+                format!("{id} is not a named volume"),
+            ));
+        }
+        VolumeWork::Move { to, .. } | VolumeWork::MoveNamed { to, .. } => {
+            planner.plan_set_move(scope, to)?
+        }
         VolumeWork::Restore {
             from,
             agent,
             replace,
             ..
-        } => planner.plan_restore(from, agent.as_ref(), replace.as_deref())?,
+        } if is_named => {
+            planner.plan_set_restore(scope, from, agent.as_ref(), replace.as_deref())?
+        }
+        VolumeWork::Restore {
+            from,
+            agent,
+            replace,
+            ..
+        } => planner
+            .plan_restore(from, agent.as_ref(), replace.as_deref())?
+            .into(),
+        VolumeWork::Convert { to, is_unsized, .. } => {
+            planner.plan_conversion(to, *is_unsized, host, now)?
+        }
     };
-    view.volumes.check_spares(plan.copies.len())?;
-    Ok(plan)
+    view.volumes.check_spares(planned.plan.copies.len())?;
+    Ok(planned)
 }
 
 impl<'a> Planner<'a> {
+    fn refuse_without_volume(&self) -> Result<(), Error> {
+        if self.app.is_resident() {
+            return Ok(());
+        }
+        let mut message = format!("{} has no persistent volume", self.app.id);
+        if self.app.has_mounts() {
+            let names = Vec::from_iter(self.app.mounted_names()).join(", ");
+            message.push_str(&format!(
+                " of its own. It mounts {names}: name one of those"
+            ));
+        }
+        Err(refusal(RefusalReason::Unfit, message))
+    }
+
+    /// A plan that does nothing.
+    fn empty_plan(&self, target: &AgentId) -> VolumePlan {
+        VolumePlan {
+            target: target.clone(),
+            target_name: self.name_of(target),
+            copies: Vec::new(),
+            backup: None,
+            apps: Vec::new(),
+            advice: None,
+            warnings: Vec::new(),
+        }
+    }
+
     fn plan_move(&self, key: &str, to: &AgentId) -> Result<VolumePlan, Error> {
         let id = &self.app.id;
         let source = self.attached(key)?;
         let (key, agent) = source;
         if agent.id == *to {
-            return Ok(VolumePlan {
-                target: to.clone(),
-                target_name: self.name_of(to),
-                copies: Vec::new(),
-                backup: None,
-                warnings: Vec::new(),
-            });
+            return Ok(self.empty_plan(to));
         }
-        self.refuse_deployment()?;
+        self.refuse_deployment(id)?;
         let has_instance = self.service.needs_volume(key);
         let target = self.target(to, "--to")?;
         self.refuse_unfit(target, has_instance)?;
@@ -139,24 +236,31 @@ impl<'a> Planner<'a> {
         replace: Option<&[Arc<str>]>,
     ) -> Result<VolumePlan, Error> {
         let id = &self.app.id;
+        if *from == RestoreSource::Import && self.app.persistent_volumes().len() > 1 {
+            let message = format!(
+                "{id} has several persistent volumes, but a tar file is for one: convert them to \
+                 named volumes first"
+            );
+            return Err(refusal(RefusalReason::Unfit, message));
+        }
         let mut warnings = Vec::new();
         let chosen = match from {
             RestoreSource::Backup(id) => Some(self.backup_with_id(id)?),
-            RestoreSource::NewestBackup | RestoreSource::Upload => None,
+            RestoreSource::NewestBackup | RestoreSource::Upload | RestoreSource::Import => None,
         };
         let replaced = match replace {
             Some(keys) => self.named_volume(keys)?,
-            None if *from == RestoreSource::Upload => self.only_volume()?,
+            None if from.is_uploaded() => self.only_volume()?,
             None => self.volume_for_backup(chosen, &mut warnings)?,
         };
         let backup = match from {
             RestoreSource::NewestBackup => Some(self.newest_backup(replaced, &mut warnings)?),
-            RestoreSource::Backup(_) | RestoreSource::Upload => chosen,
+            RestoreSource::Backup(_) | RestoreSource::Upload | RestoreSource::Import => chosen,
         };
         if let Some(backup) = backup {
             self.refuse_unreadable(backup)?;
         }
-        self.refuse_deployment()?;
+        self.refuse_deployment(id)?;
         let target = match (agent, backup, replaced) {
             (Some(agent_id), ..) => self.restore_target(agent_id, replaced)?,
             (None, Some(backup), _) => self.choose_target(backup, replaced)?,
@@ -181,6 +285,7 @@ impl<'a> Planner<'a> {
         let replaced = replaced.map(|volume| self.describe(volume));
         let mut plan = self.single_copy(target, replaced, has_instance);
         plan.backup = backup.cloned();
+        plan.copies[0].backup = backup.cloned();
         plan.warnings.extend(warnings);
         Ok(plan)
     }
@@ -202,15 +307,14 @@ impl<'a> Planner<'a> {
         let spares = self.own_spares();
         warnings.extend(spares.map(|spare| PlanWarning::OtherSpare(Arc::clone(&spare.key))));
         VolumePlan {
-            target: target_id.clone(),
-            target_name: target.name.clone(),
             copies: vec![PlannedCopy {
                 app: self.app.id.clone(),
+                backup: None,
                 replaced,
                 has_instance,
             }],
-            backup: None,
             warnings,
+            ..self.empty_plan(target_id)
         }
     }
 
@@ -224,7 +328,7 @@ impl<'a> Planner<'a> {
         ReplacedVolume {
             key: Arc::clone(key),
             agent: Arc::clone(agent),
-            has_task: self.service.task_on(key).is_some(),
+            has_task: self.view.apps.has_task_on(key),
             absence: self.is_absent(&agent.id).then(|| self.state_of(&agent.id)),
             kept_for: None,
             may_be_reclaimed: false,
@@ -261,8 +365,7 @@ impl<'a> Planner<'a> {
         Ok(self.service.reservations().next())
     }
 
-    fn refuse_deployment(&self) -> Result<(), Error> {
-        let id = &self.app.id;
+    fn refuse_deployment(&self, id: &PathId) -> Result<(), Error> {
         if !self.order.force && self.view.deployments.plan_locking(id).is_some() {
             let message = format!("{id} is being deployed: wait, or add --force");
             return Err(refusal(RefusalReason::Deploying, message));

@@ -1,10 +1,10 @@
 //! Shows the procedures to users, to the driver and to the rest of the scheduler.
 
+use super::holds::is_applied;
 use super::record::{DataOrigin, Record, VolumePair};
 use super::{Host, Procedures, View};
 use crate::api::{Transfer, TransferStep, VolumeProcedure, VolumeSet};
-use crate::definition::PathId;
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -13,8 +13,12 @@ use tepui_core::ids::AgentId;
 use tepui_core::procedure::{Phase, ProcedureId, ProcedureView};
 use tepui_core::time::Now;
 
+/// How many transfers one procedure has at a time. An agent refuses more than four, and may need
+/// two of them to restore a backup of its own.
+const TRANSFERS_MAX: usize = 2;
+
 impl Procedures {
-    /// The running procedures that can still be undone.
+    /// The procedures that can still be undone, or are being undone.
     pub(super) fn before_swap(&self) -> impl Iterator<Item = &Record> {
         let all = self.running.iter().map(|running| &running.record);
         all.filter(|record| !record.has_swapped())
@@ -38,32 +42,18 @@ impl Procedures {
     /// See [`crate::Services::agents_of_procedures`].
     pub fn agents(&self) -> BTreeMap<AgentId, ProcedureId> {
         let mut agents = BTreeMap::new();
-        for record in self.before_swap() {
+        // An unsettled conversion that has ended must not prevent the removal of its lost host.
+        for record in self.before_swap().filter(|one| one.common.is_running()) {
             let id = &record.common.id;
             agents.insert(record.target.clone(), id.clone());
-            match &record.origin {
-                DataOrigin::Sources => {
-                    for (_, source) in record.sources() {
-                        agents.insert(source.agent.id.clone(), id.clone());
-                    }
-                }
-                DataOrigin::Backup(backup) => {
-                    agents.insert(backup.agent.id.clone(), id.clone());
-                }
-                DataOrigin::Upload => {}
+            for source in record.sources().filter(|_| record.reads_sources()) {
+                agents.insert(source.agent.id.clone(), id.clone());
+            }
+            for backup in record.pairs.iter().filter_map(VolumePair::backup) {
+                agents.insert(backup.agent.id.clone(), id.clone());
             }
         }
         agents
-    }
-
-    /// The volumes on which no task may start, each with its app and its procedure.
-    pub fn holds(&self) -> Vec<(&PathId, &Arc<str>, &ProcedureId)> {
-        let mut holds = Vec::new();
-        for record in self.before_swap().filter(|record| record.is_holding) {
-            let id = &record.common.id;
-            holds.extend(record.sources().map(|(app, source)| (app, &source.key, id)));
-        }
-        holds
     }
 
     /// The work that agents have to do now.
@@ -71,16 +61,20 @@ impl Procedures {
         let mut transfers = Vec::new();
         for running in &self.running {
             let record = &running.record;
-            for pair in &record.pairs {
-                if !running.done.contains(&pair.spare)
-                    && let Some(step) = record.transfer_step(pair, view)
-                    && let Some(spare) = view.volumes.spare(&pair.spare, view.apps)
+            let phase = record.common.phase;
+            let pairs = record.pairs.iter();
+            let due =
+                pairs.filter(|one| one.has_work_in(phase) && !running.done.contains(&one.spare));
+            for pair in due.take(TRANSFERS_MAX) {
+                if let Some(step) = record.transfer_step(pair, view)
+                    && let Some(spare) = record.spare(pair, view)
                 {
                     transfers.push(Arc::new(Transfer {
                         procedure: record.common.id.clone(),
                         author: record.common.author.clone(),
                         spare,
                         keeps_set_id: record.keeps_set_id,
+                        is_unsized: pair.is_unsized,
                         step,
                     }));
                 }
@@ -89,52 +83,71 @@ impl Procedures {
         transfers
     }
 
-    /// Checks that an app has at most one procedure, that exactly the sources of moves are held,
-    /// and that each task on them is being killed.
+    /// Checks that an app or a set has at most one procedure, that exactly what the records name is
+    /// held, and that each task on a held volume is being killed.
     pub fn check(&self, view: View<'_>) -> Result<(), String> {
-        let mut apps = BTreeSet::new();
-        for (app, _) in self.running.iter().flat_map(|one| &one.record.apps) {
-            if !apps.insert(app) {
-                return Err(format!("{app} has two operations"));
-            }
-        }
-        let holds = self.holds();
-        for (app, service) in view.apps.services {
-            for (key, id) in service.held_volumes() {
-                if !holds.contains(&(app, key, id)) {
-                    return Err(format!("{key} is held without an operation"));
-                }
+        let mut active = Vec::from_iter(self.running.iter().map(|one| &one.record));
+        active.retain(|record| record.common.is_running());
+        for (index, record) in active.iter().enumerate() {
+            if active[..index]
+                .iter()
+                .any(|other| other.scope.overlaps(&record.scope))
+            {
+                return Err(format!("{} has two operations", record.subject()));
             }
         }
         // A new leader has not taken its first step yet.
         if self.running.iter().any(|one| one.inherited.is_some()) {
             return Ok(());
         }
-        for (app, key, id) in holds {
-            let Some(service) = view.apps.services.get(app) else {
-                continue;
-            };
-            let is_used = service.task_on(key).is_some_and(|one| one.kill.is_none());
-            if is_used || service.held_volumes().get(key) != Some(id) {
-                return Err(format!("a task can run on {key}, which {id} copies"));
+        let wanted = self.wanted_holds(view);
+        for (app, service) in view.apps.services {
+            let volumes = service.held_volumes().keys().cloned().map(Some);
+            for key in volumes.chain(service.held_by().map(|_| None)) {
+                if !wanted.contains_key(&(app.clone(), key)) {
+                    return Err(format!("{app} is held without an operation"));
+                }
             }
         }
-        Ok(())
+        match wanted.iter().find(|(held, id)| !is_applied(held, id, view)) {
+            Some(((app, _), id)) => Err(format!("a task can run on {app}, which {id} holds")),
+            None => Ok(()),
+        }
     }
 }
 
 impl Record {
+    fn spare(&self, pair: &VolumePair, view: View<'_>) -> Option<VolumeSet> {
+        let recorded = view.volumes.spare(&pair.spare, view.apps);
+        if recorded.is_some() || !self.is_unsettled() {
+            return recorded;
+        }
+        // A rescue drops the records of spares, until an offer shows them as strays.
+        let mut strays = view.volumes.strays().into_iter();
+        let stray = strays.find(|stray| stray.key == pair.spare)?;
+        Some(VolumeSet {
+            agent: stray.agent,
+            role: stray.role,
+            key: stray.key,
+            count: 1,
+        })
+    }
+
     fn transfer_step(&self, pair: &VolumePair, view: View<'_>) -> Option<TransferStep> {
-        let source = || view.apps.attached_set(&pair.source.as_ref()?.key);
-        Some(match (self.common.phase, &self.origin) {
-            (Phase::Preparing, DataOrigin::Sources) => TransferStep::Check(Some(source()?)),
-            (Phase::Preparing, _) => TransferStep::Check(None),
-            (Phase::Copying, DataOrigin::Sources) => TransferStep::CopyVolumes(source()?),
-            (Phase::Copying, DataOrigin::Backup(backup)) => {
-                TransferStep::CopyBackup(Arc::clone(backup))
+        let source = || view.current_set(&pair.source.as_ref()?.key);
+        Some(match (self.common.phase, &pair.origin) {
+            (Phase::Preparing, DataOrigin::Source | DataOrigin::Exchange(_)) => {
+                TransferStep::Check(Some(source()?))
             }
-            (Phase::Uploading, _) if self.is_uploaded => TransferStep::ConfirmUpload,
-            _ => return None,
+            (Phase::Preparing, _) => TransferStep::Check(None),
+            (Phase::Undoing, DataOrigin::Exchange(from)) => {
+                TransferStep::ExchangeBack(from.clone())
+            }
+            (_, DataOrigin::Exchange(from)) => TransferStep::Exchange(from.clone()),
+            (_, DataOrigin::Source) => TransferStep::CopyVolumes(source()?),
+            (_, DataOrigin::Backup(backup)) => TransferStep::CopyBackup(Arc::clone(backup)),
+            (_, DataOrigin::Upload) if self.is_uploaded => TransferStep::ConfirmUpload,
+            (_, DataOrigin::Upload | DataOrigin::Nowhere) => return None,
         })
     }
 
@@ -148,7 +161,6 @@ impl Record {
 
     fn shown(&self, host: &dyn Host, now: Now) -> VolumeProcedure {
         let is_running = self.common.is_running();
-        let subjects = self.common.subjects.iter();
         let keys = |pair: &VolumePair| {
             let source = pair.source.as_ref().map(|source| Arc::clone(&source.key));
             (Arc::clone(&pair.spare), source)
@@ -157,13 +169,18 @@ impl Record {
             view: ProcedureView {
                 procedure: self.common.clone(),
                 waits_for: is_running.then(|| self.waits_for(host, now)),
-                can_cancel: is_running && !self.has_swapped(),
+                can_cancel: is_running
+                    && !self.has_swapped()
+                    && self.common.phase != Phase::Undoing,
             },
-            apps: subjects.filter_map(|id| PathId::parse(id).ok()).collect(),
+            apps: self.scope.owners.clone(),
+            mounting: self.scope.mounting.clone(),
             backup: self.backup().cloned(),
             target: self.target.clone(),
             volumes: self.pairs.iter().map(keys).collect(),
             upload: self.upload(host.view()),
+            is_unsized: self.pairs.first().is_some_and(|pair| pair.is_unsized),
+            is_unsettled: self.is_unsettled(),
         }
     }
 }

@@ -3,10 +3,10 @@
 
 use super::{Services, Turn};
 use crate::Writes;
-use crate::api::{Answer, ProcedureRequest, Reply, Transfer, VolumeProcedure, VolumeWork};
-use crate::definition::PathId;
-use crate::procedures::{self, Host, Order, Procedures, View};
-use crate::volumes::{self, Input as ToVolumes};
+use crate::api::{Answer, Error, ProcedureRequest, Transfer, VolumeProcedure, VolumeWork};
+use crate::definition::{Definition, PathId};
+use crate::procedures::{self, Host, Order, Procedures, Rewrite, View};
+use crate::volumes::Input as ToVolumes;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -35,6 +35,32 @@ impl Host for Services {
             Order::Release(app, key) => {
                 self.touch_service(app, turn, |service, _| service.release_volume(key));
             }
+            Order::HoldWhole(app, id) => {
+                self.touch_service(app, turn, |service, _| service.hold(id));
+            }
+            Order::ReleaseWhole(app) => {
+                self.touch_service(app, turn, |service, _| service.release_hold());
+            }
+            Order::ProtectSpare(key) => {
+                self.with_volumes(turn, |machine, turn| machine.protect_spare(key, turn));
+            }
+            Order::KeepSpare(key) => {
+                self.with_volumes(turn, |machine, turn| machine.keep_spare(key, turn));
+            }
+            Order::Convert {
+                rewrite,
+                source,
+                spares,
+            } => self.convert(rewrite, source, spares, turn),
+            Order::Swap {
+                spare,
+                source: Some(source),
+                has_same_data,
+            } if self.apps_for_volumes().attached_agent(source).is_none() => {
+                self.with_volumes(turn, |machine, turn| {
+                    machine.swap_unused(spare, source, has_same_data, turn);
+                });
+            }
             Order::DeleteSpare(key) => self.tell_volumes(ToVolumes::DeleteSpare(key), turn),
             Order::Swap {
                 spare,
@@ -53,17 +79,39 @@ impl Host for Services {
 
     fn add_spare(
         &mut self,
-        app: &PathId,
+        definition: &Definition,
         on: &AgentId,
         time: Duration,
         now: Now,
         step: &mut Writes,
     ) -> Arc<str> {
-        let request = volumes::Request::Spare(app.clone(), on.clone(), time);
-        match self.ask_volumes(request, &mut Turn { now, step }) {
-            Ok(Reply::Spare(key)) => key,
-            other => unreachable!("the spare was checked, but the answer is {other:?}"),
+        let id = &definition.app.id;
+        let mut version = definition.version;
+        let is_new = self.catalog.archive.get(id, version).is_none();
+        if is_new {
+            // The change that defines the volume must not find its version taken.
+            version = self.catalog.version();
+            let provisional = Definition {
+                version,
+                ..definition.clone()
+            };
+            match self.catalog.archive.get(id, version) {
+                Some(_) => self.catalog.archive.retain(id, version),
+                None => self.catalog.archive.insert(&Arc::new(provisional), step),
+            }
         }
+        let key = self.with_volumes(&mut Turn { now, step }, |machine, turn| {
+            machine.add_archived_spare(id, version, on, time, turn)
+        });
+        if is_new {
+            // From now on, only the spare refers to it.
+            self.catalog.archive.release(id, version, step);
+        }
+        key
+    }
+
+    fn check_rewrite(&self, rewrite: &Rewrite, now: Now) -> Result<Vec<Arc<Definition>>, Error> {
+        self.new_volumes_of(rewrite, now)
     }
 
     fn why_not_ready(&self, app: &PathId, now: Now) -> Option<String> {

@@ -33,6 +33,7 @@ fn transfer(step: TransferStep) -> Vec<Arc<Transfer>> {
         author: None,
         spare: volumes("to"),
         keeps_set_id: false,
+        is_unsized: false,
         step,
     })]
 }
@@ -98,6 +99,7 @@ fn a_check_covers_both_agents_and_an_unlisted_job_is_aborted() {
     let mut jobs = AgentJobs::new("marathon");
     jobs.set_transfers(transfer(TransferStep::Check(Some(volumes("from")))));
     let first = next_call(&mut jobs);
+    assert!(matches!(&first.request, AgentRequest::InspectAndReach(_, to) if *to == agent("from")));
     jobs.on_result(first.id, empty(), Time::ZERO);
     let second = next_call(&mut jobs);
     assert_eq!([first.agent, second.agent], [agent("to"), agent("from")]);
@@ -110,6 +112,34 @@ fn a_check_covers_both_agents_and_an_unlisted_job_is_aborted() {
     let confirmation = next_call(&mut jobs);
     jobs.on_result(confirmation.id, empty(), Time::ZERO);
     assert!(reported(&mut jobs).is_err());
+}
+
+#[test]
+fn an_exchange_may_fail_but_is_taken_back_until_the_agent_confirms_that() {
+    let from = ExchangedVolume {
+        role: volumes("to").role,
+        id: "db.1.0".into(),
+    };
+    let exchanged = |is_in_spare| Ok(AgentResponse::Exchanged { is_in_spare });
+    for is_in_spare in [false, true] {
+        let mut jobs = AgentJobs::new("marathon");
+        jobs.set_transfers(transfer(TransferStep::Exchange(from.clone())));
+        let call = next_call(&mut jobs);
+        jobs.on_result(call.id, exchanged(is_in_spare), Time::ZERO);
+        assert_eq!(reported(&mut jobs).is_ok(), is_in_spare);
+    }
+    let mut jobs = AgentJobs::new("marathon");
+    jobs.set_transfers(transfer(TransferStep::ExchangeBack(from)));
+    for _ in 0..50 {
+        for result in [error(AgentErrorKind::Other), exchanged(true)] {
+            let call = next_call(&mut jobs);
+            assert!(call.delay <= 3 * SECOND);
+            jobs.on_result(call.id, result, Time::ZERO);
+        }
+    }
+    let call = next_call(&mut jobs);
+    jobs.on_result(call.id, exchanged(false), Time::ZERO);
+    assert_eq!(reported(&mut jobs), Ok(()));
 }
 
 #[test]

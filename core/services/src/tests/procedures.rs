@@ -1,6 +1,8 @@
 //! Tests the procedures that move and restore volumes, with a fault in each phase.
 
+mod conversions;
 mod plans;
+mod sets;
 
 use super::hosts::{DAY, Host, sized};
 use super::*;
@@ -25,8 +27,12 @@ fn db(instances: u32) -> App {
 }
 
 fn restore(from: RestoreSource) -> VolumeWork {
+    restore_of(path("/db"), from)
+}
+
+fn restore_of(app: PathId, from: RestoreSource) -> VolumeWork {
     VolumeWork::Restore {
-        app: path("/db"),
+        app,
         from,
         agent: None,
         replace: None,
@@ -114,7 +120,7 @@ impl Host {
             }
             match self.bench.services.transfers().pop() {
                 Some(transfer) => self.report_transfer(&transfer, Ok(())),
-                None => self.run(1),
+                None => self.play(1),
             }
         }
         panic!("it is stuck: {:?}", self.shown());
@@ -294,18 +300,12 @@ fn a_lost_host_undoes_each_phase() {
         let (mut host, source) = moving(phase);
         host.lose(1, TaskState::Unreachable);
         host.run(3);
-        let outcome = match host.bench.services.transfers().pop() {
-            Some(transfer) => {
-                host.report_transfer(&transfer, Err(CopyFailure::Target("no response".into())));
-                Outcome::Failed
-            }
-            None => {
-                host.bench.wait(300 * SECOND);
-                Outcome::TimedOut
-            }
-        };
+        // Without a spare there is no call that could fail, so the master is asked about the agent.
+        if let Some(transfer) = host.bench.services.transfers().pop() {
+            host.report_transfer(&transfer, Err(CopyFailure::Target("no response".into())));
+        }
         host.machines[1].away = None;
-        host.assert_undone(&source, outcome, "The data stays on host");
+        host.assert_undone(&source, Outcome::Failed, "The data stays on host");
     }
     let (mut host, _) = moving(Phase::Starting);
     host.lose(1, TaskState::Unreachable);

@@ -18,7 +18,6 @@ faults:
 liveness: { after: 60s }
 expect:
   serving: { /web: 4 }
-  # Four tasks and three moves. A new leader of the scheduler may kill the two replacements of a
-  # batch as surplus before it follows the master's directives, and then starts them again.
-  at_most: { task_starts: 9 }
+  # Four tasks and three moves. A new leader of the scheduler kills no replacement as surplus.
+  at_most: { task_starts: 7 }
   probes: [procedure.succeeded]

@@ -112,7 +112,7 @@ impl<'a> Planner<'a> {
                     "The newest available one is {id} ({}): `tepui volumes restore {} --backup \
                      {id}` restores it",
                     Version(other.label.taken_at),
-                    other.app
+                    other.app.shown()
                 )
             }
             None => String::from("Its volume has no other available backup"),

@@ -1,11 +1,43 @@
-//! Refuses an agent that certainly cannot hold a new volume and its instance.
+//! Refuses an agent that certainly cannot hold new volumes and their tasks.
 
+use super::super::messages::names;
 use super::{Planner, refusal};
 use crate::api::{AgentReport, Error, RefusalReason, VolumeState, VolumeView};
 use crate::definition::App;
 use alloc::format;
 use alloc::string::String;
+use alloc::vec;
+use alloc::vec::Vec;
 use tepui_workload::Census;
+
+/// What a procedure adds to an agent.
+pub(super) struct Demand<'a> {
+    /// The apps that need further CPUs and memory, each with its number of tasks.
+    pub apps: Vec<(&'a App, usize)>,
+    /// The definition of each new volume.
+    pub volumes: Vec<&'a App>,
+    /// What a user can do if the disk space is lacking.
+    pub disk_advice: &'static str,
+}
+
+impl<'a> Demand<'a> {
+    pub fn of_volumes(volumes: Vec<&'a App>) -> Demand<'a> {
+        Demand {
+            apps: Vec::new(),
+            volumes,
+            disk_advice: "Choose another agent, or wipe a volume that `tepui volumes` lists",
+        }
+    }
+
+    /// The sum of an amount over all tasks.
+    fn total(&self, amount: fn(&App) -> i64) -> i64 {
+        let each = self
+            .apps
+            .iter()
+            .map(|(app, count)| amount(app).saturating_mul(*count as i64));
+        each.fold(0, i64::saturating_add)
+    }
+}
 
 /// The size of an app's volumes, in thousandths of a MiB.
 fn defined_size(app: &App) -> i64 {
@@ -40,11 +72,23 @@ impl Planner<'_> {
         target: &AgentReport,
         starts_instance: bool,
     ) -> Result<(), Error> {
-        let mut problem = None;
+        let mut demand = Demand::of_volumes(vec![self.app]);
         if starts_instance {
-            problem = (self.unmet_constraint(target)).or_else(|| self.lacking_resource(target));
+            demand.apps.push((self.app, 1));
         }
-        match problem.or_else(|| self.lacking_disk(target, starts_instance)) {
+        self.refuse_lacking(target, &demand)
+    }
+
+    pub(super) fn refuse_lacking(
+        &self,
+        target: &AgentReport,
+        demand: &Demand<'_>,
+    ) -> Result<(), Error> {
+        let mut apps = demand.apps.iter();
+        let problem = (apps.find_map(|(app, _)| self.unmet_constraint(app, target)))
+            .or_else(|| self.lacking_resource(target, demand))
+            .or_else(|| self.lacking_disk(target, demand));
+        match problem {
             Some(message) => Err(refusal(RefusalReason::Unfit, message)),
             None => Ok(()),
         }
@@ -52,15 +96,15 @@ impl Planner<'_> {
 
     /// Constraints that depend on where other instances run do not count, because the scheduler
     /// always starts an instance on the agent that has its volume.
-    fn unmet_constraint(&self, target: &AgentReport) -> Option<String> {
-        let id = &self.app.id;
+    fn unmet_constraint(&self, app: &App, target: &AgentReport) -> Option<String> {
+        let id = &app.id;
         let name = &target.name;
         let offered = self.view.apps.pool.agent(&target.agent.id);
         let agent = offered.unwrap_or(&target.agent);
-        if Census::new(&self.app.constraints).matches(agent) {
+        if Census::new(&app.constraints).matches(agent) {
             return None;
         }
-        let unmet = self.app.constraints.iter().find(|constraint| {
+        let unmet = app.constraints.iter().find(|constraint| {
             let alone = Census::new(core::slice::from_ref(*constraint));
             !alone.in_any_region().matches(agent)
         });
@@ -80,10 +124,11 @@ impl Planner<'_> {
     fn unused_volumes(&self, target: &AgentReport) -> impl Iterator<Item = &VolumeView> {
         let all = self.volumes.iter();
         let there = all.filter(|one| one.agent_id == target.agent.id && one.agent.is_some());
-        there.filter(|one| one.task_id.is_none())
+        // A task that mounts a named volume does not use its disk space as a resource.
+        there.filter(|one| one.task_id.is_none() || one.definition.app.id.is_named_volume())
     }
 
-    fn lacking_resource(&self, target: &AgentReport) -> Option<String> {
+    fn lacking_resource(&self, target: &AgentReport, demand: &Demand<'_>) -> Option<String> {
         let mut free = target.unused;
         // A stopped instance keeps its reservation of CPUs and memory.
         for volume in self.unused_volumes(target) {
@@ -92,25 +137,31 @@ impl Planner<'_> {
                 free.mem -= volume.definition.app.mem.milli();
             }
         }
-        let app = self.app;
         let amounts = [
-            ("CPUs", app.cpus.milli(), free.cpus),
-            ("memory", app.mem.milli(), free.mem),
-            ("GPUs", i64::from(app.gpus) * 1000, free.gpus),
+            ("CPUs", demand.total(|app| app.cpus.milli()), free.cpus),
+            ("memory", demand.total(|app| app.mem.milli()), free.mem),
+            (
+                "GPUs",
+                demand.total(|app| i64::from(app.gpus) * 1000),
+                free.gpus,
+            ),
         ];
         let mut amounts = amounts.into_iter();
         let (what, ..) = amounts.find(|(_, needed, free)| *needed > (*free).max(0))?;
+        let tasks = match demand.apps[..] {
+            [(_, 1)] => "an instance",
+            _ => "the instances",
+        };
         Some(format!(
-            "{} lacks free {what} for an instance of {}: see `tepui agents`",
-            target.name, app.id
+            "{} lacks free {what} for {tasks} of {}: see `tepui agents`",
+            target.name,
+            names(demand.apps.iter().map(|(app, _)| &app.id))
         ))
     }
 
-    fn lacking_disk(&self, target: &AgentReport, starts_instance: bool) -> Option<String> {
-        let mut needed = defined_size(self.app);
-        if starts_instance {
-            needed += self.app.disk.milli();
-        }
+    fn lacking_disk(&self, target: &AgentReport, demand: &Demand<'_>) -> Option<String> {
+        let volumes: i64 = demand.volumes.iter().copied().map(defined_size).sum();
+        let needed = volumes.saturating_add(demand.total(|app| app.disk.milli()));
         let mut taken: i64 = self.unused_volumes(target).map(actual_size).sum();
         for stray in self.view.volumes.strays() {
             if stray.agent.id == target.agent.id {
@@ -129,12 +180,12 @@ impl Planner<'_> {
                  {}` frees its space",
                 spare.key
             ),
-            None => "Choose another agent, or wipe a volume that `tepui volumes` lists".into(),
+            None => demand.disk_advice.into(),
         };
         Some(format!(
             "{} lacks free disk space for {}: it needs {}, and has {}. {advice}",
             target.name,
-            self.app.id,
+            names(demand.volumes.iter().map(|app| &app.id)),
             amount(needed),
             amount(free)
         ))

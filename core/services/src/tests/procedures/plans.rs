@@ -3,7 +3,7 @@
 use super::*;
 
 impl Host {
-    fn plan(&mut self, mut order: ProcedureOrder) -> Arc<VolumePlan> {
+    pub(super) fn plan(&mut self, mut order: ProcedureOrder) -> Arc<VolumePlan> {
         order.dry_run = true;
         let before = self.bench.entries.clone();
         let Reply::Plan(plan) = self.submit(order).expect("accepted") else {
@@ -14,7 +14,12 @@ impl Host {
     }
 
     #[track_caller]
-    fn assert_refused(&mut self, order: ProcedureOrder, reason: RefusalReason, part: &str) {
+    pub(super) fn assert_refused(
+        &mut self,
+        order: ProcedureOrder,
+        reason: RefusalReason,
+        part: &str,
+    ) {
         match self.submit(order) {
             Err(Error::Refused(own, text)) if own == reason && text.contains(part) => {}
             other => panic!("{other:?}"),
@@ -22,7 +27,7 @@ impl Host {
     }
 
     /// Lets the machine `index` list backups of these volumes, the oldest first.
-    fn list_backups(&mut self, index: usize, volumes: &[&str]) {
+    pub(super) fn list_backups(&mut self, index: usize, volumes: &[&str]) {
         let stored = |(serial, volume): (usize, &&str)| StoredBackup {
             label: BackupLabel {
                 id: format!("backup-{index}-{serial}").into(),

@@ -12,8 +12,8 @@ use tepui_http::secure::{Expect, connect};
 use tepui_http::{Link, encoded};
 use tepui_process::net::socket::TcpTimeouts;
 use tepui_services::{
-    AgentCall, AgentError, AgentErrorKind, AgentRequest, AgentResponse, BackupLabel, StoredBackup,
-    VolumeSet,
+    AgentCall, AgentError, AgentErrorKind, AgentRequest, AgentResponse, BackupLabel,
+    ExchangedVolume, StoredBackup, Transfer, VolumeSet,
 };
 use tepui_workload::Agent;
 use tokio::time::{sleep, timeout};
@@ -51,9 +51,32 @@ pub async fn make(call: &AgentCall, scheduler: &str) -> Result<AgentResponse, Ag
 }
 
 /// The parameters by which an agent's routes name volumes.
-pub fn volumes_query(volumes: &VolumeSet) -> String {
+fn volumes_query(volumes: &VolumeSet) -> String {
     let ids = Vec::from_iter(volumes.ids().map(|id| encoded(&id))).join(",");
     format!("role={}&ids={ids}", encoded(volumes.role.as_str()))
+}
+
+/// The same for a request that fills the volumes.
+pub fn filling_query(volumes: &VolumeSet, is_unsized: bool) -> String {
+    let limit = if is_unsized { "&unsized=true" } else { "" };
+    format!("{}{limit}", volumes_query(volumes))
+}
+
+fn exchange_path(transfer: &Transfer, from: &ExchangedVolume) -> String {
+    let to = transfer.spare.ids().next().unwrap_or_default();
+    let mut path = format!(
+        "/volumes/exchange?role={}&from={}&to_role={}&to={}&operation={}",
+        encoded(from.role.as_str()),
+        encoded(&from.id),
+        encoded(transfer.spare.role.as_str()),
+        encoded(&to),
+        transfer.procedure
+    );
+    if let Some(author) = &transfer.author {
+        path.push_str("&author=");
+        path.push_str(&encoded(author));
+    }
+    path
 }
 
 fn address_of(agent: &Agent) -> String {
@@ -105,6 +128,22 @@ fn encode(request: &AgentRequest, scheduler: &str) -> (Method, String, Value) {
             (Method::PUT, archive(&label.id), body)
         }
         AgentRequest::Inspect(volumes) => (Method::GET, fill(volumes), Value::Null),
+        AgentRequest::InspectAndReach(volumes, source) => {
+            let path = format!("{}&source={}", fill(volumes), encoded(&address_of(source)));
+            (Method::GET, path, Value::Null)
+        }
+        AgentRequest::Exchange {
+            transfer,
+            from,
+            is_undone,
+        } => {
+            let method = if *is_undone {
+                Method::DELETE
+            } else {
+                Method::POST
+            };
+            (method, exchange_path(transfer, from), Value::Null)
+        }
         AgentRequest::Fill(transfer, export) => {
             let body = json!({
                 "source": address_of(&export.source),
@@ -113,7 +152,8 @@ fn encode(request: &AgentRequest, scheduler: &str) -> (Method, String, Value) {
                 "operation": transfer.procedure.as_str(),
                 "author": transfer.author,
             });
-            (Method::POST, fill(&transfer.spare), body)
+            let query = filling_query(&transfer.spare, transfer.is_unsized);
+            (Method::POST, format!("/volumes/fill?{query}"), body)
         }
     }
 }
@@ -127,6 +167,7 @@ struct Answer {
     ticket: Option<String>,
     bytes: Option<u64>,
     filled: Option<bool>,
+    data_in: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -148,7 +189,12 @@ fn decode(request: &AgentRequest, body: &[u8]) -> io::Result<AgentResponse> {
             answer.ticket.map(AgentResponse::Ticket)
         }
         AgentRequest::StoreBackup { .. } => answer.bytes.map(AgentResponse::Stored),
-        AgentRequest::Inspect(_) => {
+        AgentRequest::Exchange { .. } => match answer.data_in.as_deref() {
+            Some("from") => Some(AgentResponse::Exchanged { is_in_spare: false }),
+            Some("to") => Some(AgentResponse::Exchanged { is_in_spare: true }),
+            _ => None,
+        },
+        AgentRequest::Inspect(_) | AgentRequest::InspectAndReach(..) => {
             (answer.filled).map(|is_filled| AgentResponse::Inspected { is_filled })
         }
     };

@@ -3,7 +3,7 @@
 
 mod calls;
 
-pub use calls::volumes_query;
+pub use calls::filling_query;
 
 use crate::instance::{Instance, Leader, Subscription};
 use std::sync::Arc;

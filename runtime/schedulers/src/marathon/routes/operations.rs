@@ -1,4 +1,5 @@
-//! `/v2/operations`: the procedures that move and restore volumes. Marathon has no such path.
+//! `/v2/operations`: the procedures that move, restore, import and convert volumes.
+//! Marathon has no such path.
 
 mod agents;
 
@@ -14,12 +15,13 @@ use std::time::{Duration, Instant};
 use tepui_api::schedulers::storage::SHORT_ID;
 use tepui_core::access::Action;
 use tepui_core::ids::AgentId;
+use tepui_core::model::MOUNTS_MAX;
 use tepui_core::procedure::{ProcedureId, Start, TIMEOUT_MAX};
 use tepui_core::wire;
 use tepui_http::excerpt;
 use tepui_services::{
-    Error as Rejected, ProcedureOrder, ProcedureRequest, RefusalReason, Reply, Request,
-    RestoreSource, VolumeProcedure, VolumeWork,
+    ConvertedVolume, Error as Rejected, PathId, ProcedureOrder, ProcedureRequest, RefusalReason,
+    Reply, Request, RestoreSource, Services, VolumeProcedure, VolumeWork,
 };
 
 /// The default of `waitSeconds`.
@@ -36,13 +38,31 @@ struct Body {
     kind: String,
     volume_id: Option<String>,
     app_id: Option<String>,
+    /// The full name of a named volume.
+    volume: Option<String>,
     agent_id: Option<String>,
     backup_id: Option<String>,
     #[serde(default)]
     upload: bool,
     replace: Option<Vec<String>>,
+    to: Option<Vec<NewVolume>>,
+    #[serde(default)]
+    without_size: bool,
     timeout_seconds: Option<u64>,
     wait_seconds: Option<u64>,
+}
+
+/// A named volume that a conversion creates.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NewVolume {
+    volume: String,
+    path: Option<String>,
+}
+
+fn named_volume(name: &str, path: &str) -> Result<PathId, Error> {
+    let id = PathId::of_volume_name(name);
+    id.ok_or_else(|| Error::invalid_at(path, "must be a volume's full name, such as /shop/data"))
 }
 
 fn refused(reason: RefusalReason, message: String) -> Error {
@@ -69,47 +89,114 @@ impl Body {
         })
     }
 
-    /// Checks the caller's permissions first, so that no error reveals another team's data.
-    async fn work(&self, call: &Call) -> Result<VolumeWork, Error> {
-        let agent = self.agent_id.as_deref().map(AgentId::new).transpose();
-        let agent = agent.map_err(|why| Error::invalid_at("/agentId", why.to_string()))?;
-        let is_for_restore = self.app_id.is_some()
-            || self.backup_id.is_some()
-            || self.upload
-            || self.replace.is_some();
-        match &*self.kind {
-            "move" if !is_for_restore => {
-                let volume = required(self.volume_id.as_ref(), "/volumeId")?;
-                call.require_volume(volume)?;
-                Ok(VolumeWork::Move {
-                    volume: volume.as_str().into(),
-                    to: agent.ok_or_else(|| Error::invalid_at("/agentId", "is required"))?,
-                })
-            }
-            "restore" if self.volume_id.is_none() => {
-                let app = existing("App", required(self.app_id.as_ref(), "/appId")?)?;
-                call.require(Action::ManageData, &app)?;
-                let from = match (&self.backup_id, self.upload) {
-                    (None, false) => RestoreSource::NewestBackup,
-                    (None, true) => RestoreSource::Upload,
-                    (Some(id), false) => RestoreSource::Backup(resolve_backup(call, id).await?),
-                    (Some(_), true) => {
-                        return Err(Error::invalid_at("/backupId", "cannot be used with upload"));
-                    }
-                };
-                let keys = |all: &Vec<String>| all.iter().map(|key| key.as_str().into()).collect();
-                Ok(VolumeWork::Restore {
-                    app,
-                    from,
-                    agent,
-                    replace: self.replace.as_ref().map(keys),
-                })
-            }
+    /// Refuses an unknown kind, and the fields that the kind does not use.
+    fn check_fields(&self) -> Result<(), Error> {
+        let allowed: &[&str] = match &*self.kind {
+            "move" => &["/volumeId", "/agentId"],
+            "restore" => &["/appId", "/agentId", "/replace", "/backupId", "/upload"],
+            "import" => &["/appId", "/agentId", "/replace"],
+            "convert" => &["/appId", "/to", "/withoutSize"],
             _ => {
-                let problem = "must be 'move', with volumeId and agentId, or 'restore', with appId";
-                Err(Error::invalid_at("/kind", problem))
+                return Err(Error::invalid_at(
+                    "/kind",
+                    "must be move, restore, import or convert",
+                ));
+            }
+        };
+        let given = [
+            ("/volumeId", self.volume_id.is_some()),
+            ("/appId", self.app_id.is_some()),
+            ("/agentId", self.agent_id.is_some()),
+            ("/replace", self.replace.is_some()),
+            ("/backupId", self.backup_id.is_some()),
+            ("/upload", self.upload),
+            ("/to", self.to.is_some()),
+            ("/withoutSize", self.without_size),
+        ];
+        for (path, is_given) in given {
+            if is_given && !allowed.contains(&path) {
+                return Err(Error::invalid_at(
+                    path,
+                    format!("cannot be used with the kind {}", self.kind),
+                ));
             }
         }
+        if self.volume.is_some() && (self.volume_id.is_some() || self.app_id.is_some()) {
+            return Err(Error::invalid_at(
+                "/volume",
+                "cannot be used with volumeId or appId",
+            ));
+        }
+        Ok(())
+    }
+
+    /// The app or the named volume, if the caller may manage its data.
+    fn owner(&self, call: &Call) -> Result<PathId, Error> {
+        let id = match &self.volume {
+            Some(name) => named_volume(name, "/volume")?,
+            None => existing("App", required(self.app_id.as_ref(), "/appId")?)?,
+        };
+        call.require(Action::ManageData, &id)?;
+        Ok(id)
+    }
+
+    fn new_volumes(&self) -> Result<Vec<ConvertedVolume>, Error> {
+        let given = self.to.as_deref().unwrap_or_default();
+        if !(1..=MOUNTS_MAX).contains(&given.len()) {
+            return Err(Error::invalid_at(
+                "/to",
+                format!("must have 1 to {MOUNTS_MAX} volumes"),
+            ));
+        }
+        let mut volumes = Vec::new();
+        for one in given {
+            let id = named_volume(&one.volume, "/to")?;
+            let path = one.path.clone();
+            volumes.push(ConvertedVolume { path, id });
+        }
+        Ok(volumes)
+    }
+
+    /// Checks the caller's permissions first, so that no error reveals another team's data.
+    async fn work(&self, call: &Call) -> Result<VolumeWork, Error> {
+        self.check_fields()?;
+        let agent = self.agent_id.as_deref().map(AgentId::new).transpose();
+        let agent = agent.map_err(|why| Error::invalid_at("/agentId", why.to_string()))?;
+        if self.kind == "move" {
+            let to = agent.ok_or_else(|| Error::invalid_at("/agentId", "is required"))?;
+            if self.volume.is_some() {
+                let volume = self.owner(call)?;
+                return Ok(VolumeWork::MoveNamed { volume, to });
+            }
+            let key = required(self.volume_id.as_ref(), "/volumeId")?;
+            call.require_volume(key)?;
+            let volume = key.as_str().into();
+            return Ok(VolumeWork::Move { volume, to });
+        }
+        let owner = self.owner(call)?;
+        if self.kind == "convert" {
+            return Ok(VolumeWork::Convert {
+                from: owner,
+                to: self.new_volumes()?,
+                is_unsized: self.without_size,
+            });
+        }
+        let from = match (&self.backup_id, self.upload) {
+            _ if self.kind == "import" => RestoreSource::Import,
+            (None, false) => RestoreSource::NewestBackup,
+            (None, true) => RestoreSource::Upload,
+            (Some(id), false) => RestoreSource::Backup(resolve_backup(call, id).await?),
+            (Some(_), true) => {
+                return Err(Error::invalid_at("/backupId", "cannot be used with upload"));
+            }
+        };
+        let keys = |all: &Vec<String>| all.iter().map(|key| key.as_str().into()).collect();
+        Ok(VolumeWork::Restore {
+            app: owner,
+            from,
+            agent,
+            replace: self.replace.as_ref().map(keys),
+        })
     }
 }
 
@@ -165,7 +252,10 @@ pub async fn start(call: &Call) -> Answer {
     let id = order.start.id.clone();
     if let Some(app) = order.work.app().filter(|_| !dry_run) {
         let kind = order.work.kind().name();
-        (call.caller).specify(&format!("operation {id}: {kind} a volume of {app}"));
+        (call.caller).specify(&format!(
+            "operation {id}: {kind} a volume of {}",
+            app.shown()
+        ));
     }
     // A repeated start needs no plan, and gets its answer even if an older node has joined since.
     let reply = if !dry_run && read(call, &id).await?.is_some() {
@@ -197,7 +287,20 @@ async fn submit(call: &Call, mut order: ProcedureOrder) -> Result<Reply, Error> 
         let reports = agents::read(master, &wanted, order.work.chooses_agent()).await?;
         order.agents = reports.agents;
         let request = Request::Procedures(ProcedureRequest::Start(Arc::new(order.clone())));
-        match call.api.instance.ask(request).await? {
+        // The set of a named volume can change, so check it in the step that starts the procedure.
+        let guard = call.guard().await?;
+        let work = order.work.clone();
+        let prepare = move |services: &Services, now| {
+            if let Some(guard) = &guard {
+                for affected in services.affected_by_procedure(&work, now) {
+                    guard
+                        .check(&affected)
+                        .map_err(|why| Err(Rejected::Forbidden(why)))?;
+                }
+            }
+            Ok(request)
+        };
+        match call.api.instance.ask_prepared(prepare).await? {
             Err(Rejected::Refused(RefusalReason::Unavailable, _))
                 if reports.may_reconnect && began.elapsed() < RECONNECT =>
             {
@@ -218,7 +321,8 @@ async fn read(call: &Call, id: &ProcedureId) -> Result<Option<VolumeProcedure>, 
 }
 
 fn is_visible(call: &Call, procedure: &VolumeProcedure) -> bool {
-    procedure.apps.iter().all(|app| sees(&call.caller, app))
+    let mut all = procedure.apps.iter().chain(&procedure.mounting);
+    all.all(|app| sees(&call.caller, app))
 }
 
 async fn find(call: &Call, id: &str) -> Result<VolumeProcedure, Error> {
@@ -250,10 +354,16 @@ pub async fn control(call: &Call, id: &str, verb: &str) -> Answer {
     for app in of_backup.chain(&found.apps) {
         call.require(Action::ManageData, app)?;
     }
+    for app in &found.mounting {
+        call.require(Action::UpdateApps, app)?;
+    }
     let procedure = &found.view.procedure;
     let apps = procedure.subjects.join(", ");
     (call.caller).specify(&format!("operation {id} of {apps}: {verb}"));
     let request = match verb {
+        "cancel" if call.query.flag("force", false)? => {
+            ProcedureRequest::Abandon(procedure.id.clone())
+        }
         "cancel" => ProcedureRequest::Cancel(procedure.id.clone()),
         "uploaded" => ProcedureRequest::Uploaded(procedure.id.clone()),
         _ => {

@@ -1,9 +1,10 @@
-//! Reports the procedures that move and restore volumes, and their plans.
+//! Reports the procedures about volumes, and their plans.
 
 use super::{Object, Timestamp, backup, object};
-use crate::marathon::agent_jobs::volumes_query;
+use crate::marathon::agent_jobs::filling_query;
 use tepui_api::schedulers::Report;
-use tepui_services::{PlanWarning, PlannedCopy, UPLOAD_LEASE, VolumePlan, VolumeProcedure};
+use tepui_core::procedure::Kind;
+use tepui_services::{PathId, PlanWarning, PlannedCopy, UPLOAD_LEASE, VolumePlan, VolumeProcedure};
 
 pub fn one(procedure: &VolumeProcedure) -> Vec<u8> {
     object(|json| fields(json, procedure))
@@ -24,6 +25,7 @@ fn fields(json: &mut Object<'_>, shown: &VolumeProcedure) {
     json.put("phase", procedure.phase.name());
     json.put("waitsFor", &shown.view.waits_for);
     json.put("canCancel", shown.view.can_cancel);
+    json.put("isUnsettled", shown.is_unsettled);
     json.objects("notes", &procedure.notes, |json, note| {
         json.put("number", note.number);
         json.put("at", Timestamp(note.at));
@@ -47,7 +49,12 @@ fn fields(json: &mut Object<'_>, shown: &VolumeProcedure) {
         Some(spare) => json.object("upload", |json| {
             json.put("host", &spare.agent.hostname);
             json.put("agentPort", spare.agent.port);
-            json.put("path", format!("/volumes/archive?{}", volumes_query(spare)));
+            let route = match procedure.kind {
+                Kind::Import => "import",
+                _ => "archive",
+            };
+            let query = filling_query(spare, shown.is_unsized);
+            json.put("path", format!("/volumes/{route}?{query}"));
             json.put("leaseSeconds", UPLOAD_LEASE.as_secs());
         }),
         None => json.null("upload"),
@@ -63,12 +70,20 @@ pub fn plan(plan: &VolumePlan) -> Vec<u8> {
             Some(one) => json.object("backup", |json| backup::backup(one).write(json)),
             None => json.null("backup"),
         }
+        json.put("apps", Vec::from_iter(plan.apps.iter().map(PathId::as_str)));
+        json.put("advice", &plan.advice);
         json.objects("warnings", &plan.warnings, warning);
     })
 }
 
 fn planned_copy(json: &mut Object<'_>, copy: &PlannedCopy) {
-    json.put("appId", copy.app.as_str());
+    let is_named = copy.app.is_named_volume();
+    json.put("appId", (!is_named).then(|| copy.app.as_str()));
+    json.put("volume", is_named.then(|| copy.app.shown()));
+    match &copy.backup {
+        Some(one) => json.object("backup", |json| backup::backup(one).write(json)),
+        None => json.null("backup"),
+    }
     json.put("hasInstance", copy.has_instance);
     let Some(replaced) = &copy.replaced else {
         return json.null("replaces");

@@ -99,9 +99,9 @@ impl SimulatedOperator {
 
     fn duration_of(&mut self, request: &AgentRequest) -> Duration {
         match request {
-            AgentRequest::StoreBackup { .. } | AgentRequest::Fill(..) => {
-                self.rng.between(Duration::ZERO, TRANSFER_TIME_MAX)
-            }
+            AgentRequest::StoreBackup { .. }
+            | AgentRequest::Fill(..)
+            | AgentRequest::Exchange { .. } => self.rng.between(Duration::ZERO, TRANSFER_TIME_MAX),
             _ => Duration::ZERO,
         }
     }
@@ -151,6 +151,19 @@ impl SimulatedOperator {
                 let is_filled = self.copies.is_filled(&volumes.key);
                 Ok(AgentResponse::Inspected { is_filled })
             }
+            AgentRequest::InspectAndReach(volumes, source) => {
+                self.find(cx, volumes)?;
+                if !self.responds(source) {
+                    return Err(failure(AgentErrorKind::Other, "it cannot reach the source"));
+                }
+                let is_filled = self.copies.is_filled(&volumes.key);
+                Ok(AgentResponse::Inspected { is_filled })
+            }
+            AgentRequest::Exchange {
+                transfer,
+                from,
+                is_undone,
+            } => self.exchange(cx, transfer, from, *is_undone),
             AgentRequest::Fill(transfer, _) => self.fill(cx, transfer),
             AgentRequest::ListBackups
             | AgentRequest::DeleteBackup(_)

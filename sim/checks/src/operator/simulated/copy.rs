@@ -14,9 +14,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::procedure::{ProcedureId, Start};
 use tepui_services::{
-    AgentErrorKind, AgentReport, AgentResponse, Presence, ProcedureOrder, ProcedureRequest,
-    Request, RestoreSource, Services, Transfer, TransferStep, UnusedResources, VolumeSet,
-    VolumeWork,
+    AgentError, AgentErrorKind, AgentReport, AgentResponse, ExchangedVolume, Presence,
+    ProcedureOrder, ProcedureRequest, Request, RestoreSource, Services, Transfer, TransferStep,
+    UnusedResources, VolumeSet, VolumeWork,
 };
 use tepui_workload::Agent;
 
@@ -38,6 +38,15 @@ pub(super) struct Copies {
     cancels: Vec<(Duration, ProcedureId)>,
     /// The spares that have received all their data, until their swap is stored.
     filled: BTreeMap<VolumeId, Filled>,
+    /// What the agents have recorded about exchanges, by the key of the spare.
+    exchanges: BTreeMap<VolumeId, Exchange>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Exchange {
+    Done,
+    /// The exchange was taken back or has never happened, and is refused from now on.
+    Forbidden,
 }
 
 #[derive(Debug)]
@@ -189,7 +198,10 @@ impl SimulatedOperator {
                 self.find(cx, source)
             }
             TransferStep::CopyBackup(backup) => self.find_backup(&backup.agent, &backup.label.id),
-            TransferStep::Check(_) | TransferStep::ConfirmUpload => {
+            TransferStep::Check(_)
+            | TransferStep::ConfirmUpload
+            | TransferStep::Exchange(_)
+            | TransferStep::ExchangeBack(_) => {
                 unreachable!("it copies nothing")
             }
         };
@@ -201,6 +213,50 @@ impl SimulatedOperator {
         }
         self.record_filled(cx, &transfer.procedure, &transfer.spare);
         Ok(AgentResponse::Done)
+    }
+
+    /// Exchanges the directories of a volume and a spare, or takes that back. The response may be
+    /// lost afterwards.
+    pub(super) fn exchange(
+        &mut self,
+        cx: &Context<'_>,
+        transfer: &Transfer,
+        from: &ExchangedVolume,
+        is_undone: bool,
+    ) -> CallResult {
+        let spare = &transfer.spare;
+        let (key, _) = from.id.rsplit_once('.').expect("it ends with an index");
+        let source = VolumeSet {
+            key: key.into(),
+            ..spare.clone()
+        };
+        for volumes in [&source, spare] {
+            self.find(cx, volumes)?;
+            if has_user(cx, &volumes.agent.hostname, &volumes.key) {
+                return Err(failure(AgentErrorKind::NotReady, "a task uses the volume"));
+            }
+        }
+        let key = spare.key.to_string();
+        if is_undone {
+            self.copies.filled.remove(&key);
+            self.copies.exchanges.insert(key, Exchange::Forbidden);
+        } else {
+            match self.copies.exchanges.get(&key) {
+                Some(Exchange::Forbidden) => {
+                    return Err(failure(AgentErrorKind::Other, "it was taken back"));
+                }
+                Some(Exchange::Done) => {}
+                None => {
+                    self.record_filled(cx, &transfer.procedure, spare);
+                    self.copies.exchanges.insert(key, Exchange::Done);
+                }
+            }
+        }
+        if self.is_truncated() {
+            return Err(AgentError::no_response());
+        }
+        let is_in_spare = !is_undone;
+        Ok(AgentResponse::Exchanged { is_in_spare })
     }
 
     fn record_filled(&mut self, cx: &Context<'_>, id: &ProcedureId, spare: &VolumeSet) {

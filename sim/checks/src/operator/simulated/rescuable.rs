@@ -9,6 +9,7 @@ use crate::successor;
 use std::sync::Arc;
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::invariant::{self, Cost, Invariant};
+use tepui_core::message::directives::{Directives, SchedulerReport};
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::Event;
 use tepui_core::scheduler::replicated::{Entries, RESCUED, Replicated, Step};
@@ -104,6 +105,21 @@ impl Replicated for Rescuable {
         };
         successor::store(&mut self.entries, step);
         answer
+    }
+
+    fn on_directives(&mut self, now: Now, directives: &Directives, step: &mut Step<Output>) {
+        if let Some(services) = &mut self.services {
+            services.on_directives(now, directives, step);
+        }
+        successor::store(&mut self.entries, step);
+    }
+
+    fn report_progress(&self, now: Now, directives: &Directives) -> SchedulerReport {
+        match &self.services {
+            Some(services) => services.report_progress(now, directives),
+            // Without progress for a step, the master waits for the next leader.
+            None => SchedulerReport::default(),
+        }
     }
 
     fn on_tick(&mut self, now: Now, step: &mut Step<Output>) {
