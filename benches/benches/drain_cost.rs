@@ -157,6 +157,7 @@ impl Driver {
                 agents: (0..self.agents).map(agent).collect(),
                 action: EvacuationAction::ReplaceAll,
             }],
+            ..Directives::default()
         };
         self.step(|services, now, step| services.on_directives(now, &directives, step));
         for _ in 0..100 {

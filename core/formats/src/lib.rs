@@ -18,6 +18,7 @@ pub mod chronos;
 mod files;
 mod hints;
 pub mod marathon;
+mod mounts;
 pub mod options;
 pub mod short;
 mod task_id;

@@ -32,6 +32,9 @@ pub enum GangError {
     /// The container has settings that only Docker Engine supports.
     #[error("a job on several hosts cannot use Docker Engine: remove privileged and parameters")]
     DockerEngine,
+    /// The tasks would mount a named volume, which is on one host.
+    #[error("a job on several hosts cannot mount a named volume, because that is on one host")]
+    NamedVolume,
 }
 
 /// One launch of a gang.
@@ -68,6 +71,9 @@ pub fn check(spec: &TaskSpec, hosts: usize) -> Result<(), GangError> {
     }
     if spec.executor.is_some() {
         return Err(GangError::CustomExecutor);
+    }
+    if !spec.mounts().is_empty() {
+        return Err(GangError::NamedVolume);
     }
     if script(&spec.command).is_empty() {
         return Err(GangError::NoCommand);

@@ -240,6 +240,16 @@ impl Rights {
         Ok(())
     }
 
+    /// Whether apps, jobs and one-off commands of the principal may mount the named volume with
+    /// this full name. That takes the permission to deploy every app in the volume's group, because
+    /// any of them may mount it.
+    #[must_use]
+    pub fn may_mount(&self, volume: &str) -> bool {
+        let group = volume.rsplit_once('/').map_or("", |(group, _)| group);
+        let members = alloc::format!("{group}/{ALL}");
+        self.allows(Action::UpdateApps, &Object::app(&members))
+    }
+
     /// All lists of patterns.
     pub(super) fn lists(&self) -> [&[String]; 7] {
         [

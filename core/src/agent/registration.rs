@@ -172,6 +172,7 @@ impl AgentNode {
             operations: self.checkpoint.operations.values().cloned().collect(),
             work_dir: Some(self.work_dir_report()),
             version: wire::VERSION,
+            is_tearing_down: kept().count() < self.checkpoint.frameworks.len(),
         }
     }
 

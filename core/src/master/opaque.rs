@@ -7,6 +7,7 @@
 use super::ProcedureEntry;
 use crate::log::{self, Action};
 use crate::message::replicated::Transaction;
+use crate::model::VolumeDirectory;
 use crate::registry::{self, Batch, Registry, snapshot};
 use crate::wire::{self, Format};
 use alloc::string::{String, ToString};
@@ -55,6 +56,9 @@ pub trait Opaque: Sync {
     /// Decodes an entry of such a transaction.
     fn procedure_entry(&self, value: &[u8]) -> Result<ProcedureEntry, OpaqueError>;
 
+    /// Decodes the app scheduler's entry with the named volumes.
+    fn volume_directory(&self, value: &[u8]) -> Result<VolumeDirectory, OpaqueError>;
+
     /// The digest of the log after `action`, given the digest before it.
     fn digest(&self, before: u64, action: &Action) -> u64;
 }
@@ -86,6 +90,10 @@ impl Opaque for Direct {
     }
 
     fn procedure_entry(&self, value: &[u8]) -> Result<ProcedureEntry, OpaqueError> {
+        wire::decode(value).map_err(|error| OpaqueError::new(&error))
+    }
+
+    fn volume_directory(&self, value: &[u8]) -> Result<VolumeDirectory, OpaqueError> {
         wire::decode(value).map_err(|error| OpaqueError::new(&error))
     }
 

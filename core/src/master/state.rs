@@ -84,6 +84,9 @@ impl Serving {
         fx: &mut Outbox<leading::Effect>,
     ) {
         self.leading.follow_access(registry);
+        if self.leading.follow_volumes(registry) {
+            self.elections.on_volumes_changed(&self.leading, fx);
+        }
         let Some(input) = self.procedures.intercept(now, input, fx) else {
             return;
         };

@@ -7,6 +7,7 @@
 //! - `constraint`: where instances may run ([`Constraint`]), and where they do ([`Census`]).
 //! - `pool`: the offers of one step, the choice among them, and claims for work that fits none
 //!   ([`Pool`]).
+//! - `named`: where named volumes are, for work that mounts them ([`KnownVolumes`]).
 //! - `why`: why work did not fit ([`Explanation`]).
 //! - [`attempts`]: the life cycle of tasks that run to an end.
 //! - `kills`: tasks that are killed until they have ended ([`Kills`]).
@@ -41,6 +42,7 @@ mod definition;
 mod entries;
 mod kills;
 mod messages;
+mod named;
 mod pool;
 mod preemption;
 mod why;
@@ -50,16 +52,17 @@ pub use constraint::{Census, Condition, Constraint, ConstraintError, Operator};
 pub use definition::{
     ARGUMENT_BYTES_MAX, CheckPort, CheckResult, ConfigFile, Container, ContainerKind,
     ContainerOptions, DefaultUser, Defaults, Discovery, DiskKind, ExtraHost, Fetch, FileAccess,
-    GroupMember, GroupSpec, HealthCheck, Limit, LinuxInfo, NamedNetwork, Network, OptionProblem,
-    PersistentVolume, Port, Probe, Protocol, ResourceLimits, SERVICE_PORT_LABEL, SecretVersions,
-    Secrets, SharedDirectory, Surroundings, TaskAmounts, TaskSpec, Tmpfs, Ulimit, UnknownDefaults,
-    Volume, VolumeSource, command, port_variables, variable_name,
+    GroupMember, GroupSpec, HealthCheck, Limit, LinuxInfo, Mount, NamedNetwork, Network,
+    OptionProblem, PersistentVolume, Port, Probe, Protocol, ResourceLimits, SERVICE_PORT_LABEL,
+    SecretVersions, Secrets, SharedDirectory, Surroundings, TaskAmounts, TaskSpec, Tmpfs, Ulimit,
+    UnknownDefaults, Volume, VolumeSource, command, port_variables, variable_name,
 };
 pub use entries::{entries_below, put_entry};
 pub use kills::Kills;
 pub use messages::{
     check_result, ip_addresses, needed_sigkill, uncovered_volumes, with_other_regions, with_roles,
 };
+pub use named::{KnownVolumes, Unmountable, volume_names};
 pub use pool::{
     CLAIM_AFTER, ClaimRank, ClaimTerms, Demand, Fit, GROUP_BY_TIMEOUT, Needs, OfferedReservation,
     OfferedVolume, Placement, Pool, VolumeCounts, is_maintenance_due, reservation_key,

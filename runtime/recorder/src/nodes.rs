@@ -9,7 +9,7 @@ use tepui_core::log::Action;
 use tepui_core::machine::Machine;
 use tepui_core::master::{self, Direct, MasterNode, Opaque, OpaqueError, ProcedureEntry, leading};
 use tepui_core::message::replicated::{Transaction, Value};
-use tepui_core::model::TaskState;
+use tepui_core::model::{TaskState, VolumeDirectory};
 use tepui_core::registry::{Batch, Registry};
 use tepui_core::scheduler::replicated::{self, Recordable, ReplicatedNode};
 use tepui_core::wire::Format;
@@ -212,6 +212,10 @@ impl Opaque for Taped {
 
     fn procedure_entry(&self, value: &[u8]) -> Result<ProcedureEntry, OpaqueError> {
         through(|| Direct.procedure_entry(value))
+    }
+
+    fn volume_directory(&self, value: &[u8]) -> Result<VolumeDirectory, OpaqueError> {
+        through(|| Direct.volume_directory(value))
     }
 
     fn digest(&self, before: u64, action: &Action) -> u64 {

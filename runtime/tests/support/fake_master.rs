@@ -35,6 +35,7 @@ pub fn task(id: &str, line: &str) -> Arc<TaskInfo> {
         labels: Vec::new(),
         kill_grace: Some(std::time::Duration::from_millis(300)),
         verbatim: Arc::default(),
+        mounts: Vec::new(),
     })
 }
 

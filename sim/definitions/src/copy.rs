@@ -165,6 +165,7 @@ impl Copy {
                     .zip(app)
                     .and_then(|(all, app)| all.config().kill_grace(app)),
                 verbatim: Arc::default(),
+                mounts: Vec::new(),
             });
             let on_agent = containers.entry(task.agent_id.clone()).or_default();
             let place = match key {

@@ -259,6 +259,7 @@ fn container(container: &Container, network: &Network) -> Value {
         privileged,
         parameters,
         volumes,
+        mounts,
         // Written by `task`.
         options: _,
     } = container;
@@ -272,12 +273,13 @@ fn container(container: &Container, network: &Network) -> Value {
         let labels = pairs("key", network.labels.iter());
         json!({ "name": network.name, "labels": labels })
     };
+    let mounts = mounts.iter().map(crate::mounts::write);
     let mut shown = json!({
         "type": name_of(&KINDS, kind),
         "image": image.as_deref().unwrap_or_default(),
         "network": mode,
         "networkInfos": Value::from_iter(named.iter().map(info)),
-        "volumes": Value::from_iter(volumes.iter().filter_map(volume)),
+        "volumes": Value::from_iter(volumes.iter().filter_map(volume).chain(mounts)),
         "forcePullImage": force_pull,
         "privileged": privileged,
         "parameters": pairs("key", parameters.iter().map(|(k, v)| (k, v))),

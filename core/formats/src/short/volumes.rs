@@ -1,4 +1,4 @@
-//! `volumes`: one entry for each persistent volume, host path or secret file.
+//! `volumes`: one entry for each persistent volume, named volume, host path or secret file.
 
 use super::amounts::Unit;
 use super::{Expanded, Kind, is_blank, scalar_text, shown};
@@ -7,7 +7,7 @@ use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
 use serde_json::{Value, json};
-use tepui_workload::FileAccess;
+use tepui_workload::{FileAccess, Mount};
 
 const FORMS: &str = "write {path: /data, size: 1Gi}, {path: /data, host: /srv/data}, or \
                      {path: /etc/key, secret: shop/key}";
@@ -62,6 +62,7 @@ impl Expanded {
         }
         let is_short = |item: &Value| match item {
             Value::String(text) => text.contains(':'),
+            _ if item.get("volume").is_some() => true,
             _ => {
                 item.get("path").is_some() || SOURCES.iter().any(|(key, _)| item.get(key).is_some())
             }
@@ -115,6 +116,9 @@ fn entries(item: &Value, kind: Kind, earlier: &[Value]) -> Result<Vec<Value>, Mi
     if let Some(text) = item.as_str() {
         return bind(text).map(|entry| vec![entry]);
     }
+    if item.get("volume").is_some() {
+        return named(item, kind).map(|entry| vec![entry]);
+    }
     let mut sources = SOURCES.iter().filter(|(key, _)| !is_blank(&item[*key]));
     let (Some(keys), Some((source, others)), None) =
         (item.as_object(), sources.next(), sources.next())
@@ -142,17 +146,52 @@ fn entries(item: &Value, kind: Kind, earlier: &[Value]) -> Result<Vec<Value>, Mi
         )),
         "size" => persistent(item, &path, earlier),
         "host" => {
-            let mode = match item["readOnly"] {
-                Value::Null | Value::Bool(false) => "RW",
-                Value::Bool(true) => "RO",
-                _ => return Err(Mistake::at("readOnly", "must be true or false")),
-            };
+            let mode = if flag(item, "readOnly")? { "RO" } else { "RW" };
             let host = text(item, "host")?;
             Ok(vec![
                 json!({ "containerPath": path, "hostPath": host, "mode": mode }),
             ])
         }
         _ => secret_file(item, &path).map(|entry| vec![entry]),
+    }
+}
+
+/// Reads `{volume: /shop/data, path: /data}`.
+fn named(item: &Value, kind: Kind) -> Result<Value, Mistake> {
+    // A job always writes beside other tasks.
+    let others: &[&str] = if kind == Kind::Job {
+        &["readOnly"]
+    } else {
+        &["readOnly", "concurrent"]
+    };
+    let is_known = |key: &str| key == "path" || key == "volume" || others.contains(&key);
+    let mut all = item.as_object().into_iter().flatten();
+    if let Some((key, _)) = all.find(|(key, _)| !is_known(key)) {
+        let others = others.join(" and ");
+        let why = format!("is unknown here: beside path and volume, an entry can have {others}");
+        return Err(Mistake::at(key, why));
+    }
+    let Some(volume) = text(item, "volume")? else {
+        return Err(Mistake::at("volume", "must be the name of a volume"));
+    };
+    let Some(container_path) = text(item, "path")? else {
+        return Err(Mistake::whole(
+            "needs a path, at which the container sees it",
+        ));
+    };
+    Ok(crate::mounts::write(&Mount {
+        volume,
+        container_path,
+        read_only: flag(item, "readOnly")?,
+        is_concurrent: flag(item, "concurrent")?,
+    }))
+}
+
+fn flag(item: &Value, key: &str) -> Result<bool, Mistake> {
+    match item[key] {
+        Value::Null => Ok(false),
+        Value::Bool(is_set) => Ok(is_set),
+        _ => Err(Mistake::at(key, "must be true or false")),
     }
 }
 

@@ -33,3 +33,32 @@ fn gpus_that_a_job_cannot_get_are_no_error() {
         assert!(hints.concat().contains("it runs without GPUs"));
     }
 }
+
+#[test]
+fn a_named_volume_is_read_in_both_forms() {
+    let short = json!([{ "volume": "/shop/data", "path": "/data", "readOnly": true }]);
+    let (job, _) = crate::job(&job_with("volumes", short), Wall(0)).unwrap();
+    let mount = tepui_workload::Mount {
+        volume: "/shop/data".into(),
+        container_path: "/data".into(),
+        read_only: true,
+        is_concurrent: false,
+    };
+    assert_eq!(job.mounts(), [mount]);
+    let volumes = crate::write_job(&job)["container"]["volumes"].take();
+    assert_eq!(volumes[0]["external"]["name"], "/shop/data");
+    // Without a type and an image, such a container is otherwise ignored.
+    let long = job_with("container", json!({ "volumes": volumes }));
+    assert_eq!(crate::job(&long, Wall(0)).unwrap().0, job);
+}
+
+#[test]
+fn a_misspelled_key_never_makes_a_named_volume_writable() {
+    let short = json!([{ "volume": "/shop/data", "path": "/data", "readonly": true }]);
+    let external = json!({ "provider": "tepui", "name": "/shop/data" });
+    let long =
+        json!({ "volumes": [{ "containerPath": "/d", "Mode": "RO", "external": external }] });
+    for posted in [job_with("volumes", short), job_with("container", long)] {
+        assert!(crate::job(&posted, Wall(0)).is_err(), "{posted}");
+    }
+}

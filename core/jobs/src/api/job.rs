@@ -15,7 +15,7 @@ use tepui_core::resources::Scalar;
 use tepui_core::wire;
 use tepui_network::{JOIN_NAME, Join, Zone};
 use tepui_workload::{
-    Constraint, Container, ContainerKind, Fetch, Network, Operator, OptionProblem, Secrets,
+    Constraint, Container, ContainerKind, Fetch, Mount, Network, Operator, OptionProblem, Secrets,
     Surroundings,
 };
 
@@ -343,6 +343,7 @@ impl Job {
             .or_else(|| self.launch_problem())
             .or_else(|| self.network_problem())
             .or_else(|| self.option_problem())
+            .or_else(|| self.mount_problem())
             .or_else(|| {
                 let mut problems = self.secrets.problems(self.container.as_ref()).into_iter();
                 problems.next().map(|(_, why)| ("secret", why))
@@ -511,6 +512,20 @@ impl Job {
         let problems = self.container.as_ref()?.option_problems(around);
         let OptionProblem { key, message } = problems.into_iter().next()?;
         Some((key, format!("it {message}")))
+    }
+
+    /// The named volumes that the job mounts.
+    #[must_use]
+    pub fn mounts(&self) -> &[Mount] {
+        self.container.as_ref().map_or(&[], |own| &own.mounts)
+    }
+
+    fn mount_problem(&self) -> Option<Problem> {
+        if !self.mounts().is_empty() && !self.executor.is_empty() {
+            let why = "a job with a custom executor cannot mount named volumes";
+            return Some(("volume", why.to_string()));
+        }
+        Some(("volume", self.container.as_ref()?.full_mount_problem()?))
     }
 
     fn container_problem(&self) -> Option<Problem> {

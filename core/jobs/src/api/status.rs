@@ -312,6 +312,8 @@ pub enum Waiting {
     Report { task_id: TaskId },
     /// A secret does not exist. The string explains which one.
     Secret(String),
+    /// A named volume cannot be mounted now. The string explains why.
+    Volume(String),
 }
 
 impl fmt::Display for Waiting {
@@ -325,7 +327,9 @@ impl fmt::Display for Waiting {
                 write!(f, "the next run comes after {}", listed(parents, ", "))
             }
             Waiting::Master => f.write_str("the scheduler is not connected to a master"),
-            Waiting::Offer(details) | Waiting::Secret(details) => f.write_str(details),
+            Waiting::Offer(details) | Waiting::Secret(details) | Waiting::Volume(details) => {
+                f.write_str(details)
+            }
             Waiting::Retry { at, failure } => {
                 write!(f, "the next attempt is due at {}", format_utc(*at))?;
                 let mut failure = failure.iter();

@@ -43,13 +43,14 @@ use serde::{Deserialize, Serialize};
 use tasks::Tasks;
 use tepui_core::ids::{AgentId, FrameworkId, TaskId};
 use tepui_core::invariant::Invariant;
+use tepui_core::message::directives::Directives;
 use tepui_core::model::ClaimStatus;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::Event;
 use tepui_core::scheduler::replicated::{Entries, Replicated};
 use tepui_core::time::{Now, Time, Wall};
 use tepui_core::wire::DecodeError;
-use tepui_workload::{Kills, Pool};
+use tepui_workload::{Kills, KnownVolumes, Pool};
 
 type Step = tepui_core::scheduler::replicated::Step<Output>;
 type Table = BTreeMap<JobName, Arc<JobStatus>>;
@@ -175,6 +176,20 @@ impl Replicated for Jobs {
         self.end_step(step);
     }
 
+    fn on_directives(&mut self, now: Now, directives: &Directives, step: &mut Step) {
+        let volumes = KnownVolumes(directives.volumes.clone());
+        if volumes == *self.queue.volumes() {
+            return;
+        }
+        self.begin_step(now, step);
+        self.submissions
+            .set_volumes(now, volumes.clone(), &mut self.pool);
+        if self.queue.set_volumes(volumes) {
+            self.pool.wake();
+        }
+        self.end_step(step);
+    }
+
     fn on_request(&mut self, now: Now, request: Request, step: &mut Step) -> Answer {
         self.now = now;
         self.check(&request)?;
@@ -286,6 +301,7 @@ impl Jobs {
                 framework_id: self.framework_id.as_ref(),
                 is_blocked: self.leftovers.blocks(name),
                 history,
+                volumes: queue.volumes(),
                 why_no_offer: &|| queue.explain(name, pool, now),
             },
             step,

@@ -7,13 +7,17 @@
 use super::claims::claim_name;
 use crate::{Job, JobName, Run};
 use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::string::String;
+use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
+use tepui_core::ids::AgentId;
 use tepui_core::resources::Scalar;
 use tepui_core::time::{Now, Wall};
-use tepui_workload::{Census, ClaimRank, Constraint, Demand, Needs, Pool, SecretVersions, Waiting};
+use tepui_workload::{
+    Census, ClaimRank, Constraint, Demand, KnownVolumes, Needs, Pool, SecretVersions, Waiting,
+    volume_names,
+};
 
 /// The maximum number of agents that are examined to explain why a run is waiting.
 const EXPLAINED_AGENTS_MAX: usize = 200;
@@ -48,6 +52,8 @@ pub(super) struct ClassKey {
     gpus: u32,
     #[serde(default)]
     revocable: bool,
+    #[serde(default)]
+    volumes: Vec<String>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -57,6 +63,9 @@ pub(super) struct Class {
     pub(super) census: Option<Census>,
     pub(super) waiting: Waiting,
     pub(super) tickets: BTreeSet<Ticket>,
+    /// The agent of the class's named volumes, while they can be mounted.
+    #[serde(default)]
+    pinned: Option<AgentId>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -76,6 +85,8 @@ pub(super) struct Queue {
     /// Whether the claims may no longer match the queue.
     #[serde(default)]
     has_changed: bool,
+    #[serde(default)]
+    volumes: KnownVolumes,
 }
 
 impl Queue {
@@ -104,11 +115,13 @@ impl Queue {
             owner: job.counts_agents().then(|| job.name.clone()),
             gpus: job.gpus,
             revocable: job.revocable,
+            volumes: volume_names(job.mounts()),
         });
         self.has_changed = true;
         let old = self.by_job.remove(&job.name);
         let class = self.classes.entry(Arc::clone(&key));
         let class = class.or_insert_with(|| Class::new(job, now));
+        class.pin(&key, &self.volumes);
         let added = tickets
             .iter()
             .filter(|one| class.tickets.insert(Ticket::clone(one)))
@@ -168,7 +181,7 @@ impl Queue {
             let (key, _) = self.by_job.get(&ticket.name)?;
             Some((ticket, key))
         });
-        keyed.filter(|(_, key)| self.has_secrets(key))
+        keyed.filter(|(_, key)| self.may_start(key))
     }
 
     pub(super) fn note_change(&mut self) {
@@ -185,11 +198,32 @@ impl Queue {
     }
 
     pub(super) fn wants_offers(&self) -> bool {
-        self.classes.keys().any(|key| self.has_secrets(key))
+        self.classes.keys().any(|key| self.may_start(key))
     }
 
-    fn has_secrets(&self, key: &ClassKey) -> bool {
+    fn may_start(&self, key: &ClassKey) -> bool {
         self.secrets.has_all(key.secrets.iter().map(String::as_str))
+            && self.volumes.locate(&key.volumes).is_ok()
+    }
+
+    pub(super) fn volumes(&self) -> &KnownVolumes {
+        &self.volumes
+    }
+
+    /// Replaces the named volumes. Returns whether any waiting run mounts one.
+    pub(super) fn set_volumes(&mut self, volumes: KnownVolumes) -> bool {
+        self.volumes = volumes;
+        for (key, class) in &mut self.classes {
+            class.pin(key, &self.volumes);
+        }
+        self.has_changed = true;
+        self.classes.keys().any(|key| !key.volumes.is_empty())
+    }
+
+    /// Explains why the job's waiting runs cannot mount their volumes, if they cannot.
+    pub(super) fn why_no_volume(&self, name: &JobName) -> Option<String> {
+        let (key, _) = self.by_job.get(name)?;
+        Some(self.volumes.locate(&key.volumes).err()?.to_string())
     }
 
     /// Explains which secrets the job's waiting runs lack, if any.
@@ -205,9 +239,9 @@ impl Queue {
     }
 
     /// Returns the ticket of the first waiting run in each class, with the key of that class.
-    /// Classes whose secrets are missing are left out, because their runs cannot be placed.
+    /// Classes that lack a secret or a volume are left out, because their runs cannot be placed.
     pub(super) fn heads(&self) -> BTreeMap<Ticket, Arc<ClassKey>> {
-        let classes = self.classes.iter().filter(|(key, _)| self.has_secrets(key));
+        let classes = self.classes.iter().filter(|(key, _)| self.may_start(key));
         let head = |key: &Arc<ClassKey>, class: &Class| {
             Some((class.tickets.first()?.clone(), key.clone()))
         };
@@ -222,7 +256,10 @@ impl Queue {
 
     /// Why the job's waiting runs have found no offer, in one sentence.
     pub(super) fn explain(&self, name: &JobName, pool: &Pool, now: Now) -> String {
-        if let Some(why) = self.why_no_secret(name) {
+        if let Some(why) = self
+            .why_no_secret(name)
+            .or_else(|| self.why_no_volume(name))
+        {
             return why;
         }
         let entry = self.by_job.get(name);
@@ -249,13 +286,22 @@ impl Class {
             census: (!has_patterns).then(|| Census::new(&job.constraints)),
             waiting: Waiting::new(now),
             tickets: BTreeSet::new(),
+            pinned: None,
+        }
+    }
+
+    fn pin(&mut self, key: &ClassKey, volumes: &KnownVolumes) {
+        self.pinned = volumes.locate(&key.volumes).ok().flatten().cloned();
+        if let Some(census) = &mut self.census {
+            census.pin(self.pinned.clone());
         }
     }
 
     /// Compiles the constraints in `key` for this class. Returns how many of them are regular
     /// expressions.
     pub(super) fn compile(&mut self, key: &ClassKey) -> usize {
-        self.census = Some(Census::new(&key.constraints));
+        let census = self.census.insert(Census::new(&key.constraints));
+        census.pin(self.pinned.clone());
         key.constraints
             .iter()
             .filter(|one| one.is_pattern())

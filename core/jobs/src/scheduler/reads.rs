@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tepui_core::ids::TaskId;
 use tepui_core::time::Wall;
 use tepui_queue::{Queue, SubmissionId, Wait};
-use tepui_workload::SecretVersions;
+use tepui_workload::{KnownVolumes, SecretVersions};
 
 /// Metrics for all jobs. The event counters restart at zero with each leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -86,6 +86,12 @@ impl Jobs {
         &self.queue.secrets
     }
 
+    /// The named volumes, as the master has last reported them.
+    #[must_use]
+    pub fn volumes(&self) -> &KnownVolumes {
+        self.queue.volumes()
+    }
+
     /// The size of all jobs' results, as counted against [`crate::Config::history_bytes_max`].
     #[must_use]
     pub fn history_bytes(&self) -> u64 {
@@ -138,7 +144,10 @@ impl Jobs {
             (Phase::Queued { .. }, _) if self.subscribed.is_none() => Waiting::Master,
             (Phase::Queued { .. }, _) => match self.queue.why_no_secret(name) {
                 Some(why) => Waiting::Secret(why),
-                None => Waiting::Offer(self.queue.explain(name, &self.pool, self.now)),
+                None => match self.queue.why_no_volume(name) {
+                    Some(why) => Waiting::Volume(why),
+                    None => Waiting::Offer(self.queue.explain(name, &self.pool, self.now)),
+                },
             },
             (Phase::Launched, Some((task_id, hostname))) => Waiting::Start { task_id, hostname },
             (Phase::Unreachable, Some((task_id, hostname))) => Waiting::Agent { task_id, hostname },

@@ -6,9 +6,11 @@ use crate::api::status::{State, UsedIds};
 use crate::{Done, Error, Job, JobName, JobStatus, Orphans, Output, Phase, Post, Request, Trigger};
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::format;
+use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use tepui_core::ids::TaskId;
+use tepui_workload::volume_names;
 
 /// The size limit for the arguments of a manual run. It is small, because the arguments are stored
 /// again with each change of the job.
@@ -22,7 +24,10 @@ impl Jobs {
     pub fn check(&self, request: &Request) -> Result<(), Error> {
         match request {
             Request::Post(posts) => {
-                graph::check(posts, &self.table, &self.children, self.config.jobs_max)
+                graph::check(posts, &self.table, &self.children, self.config.jobs_max)?;
+                posts
+                    .iter()
+                    .try_for_each(|post| self.check_volumes(&post.job))
             }
             Request::Delete { name, orphans } => self.check_delete(name, *orphans),
             Request::Run { name, arguments } => self.check_run(name, arguments),
@@ -60,6 +65,20 @@ impl Jobs {
     pub fn check_posts(posts: &[Post]) -> Result<(), Error> {
         let (table, children) = Default::default();
         graph::check(posts, &table, &children, usize::MAX)
+    }
+
+    fn check_volumes(&self, job: &Job) -> Result<(), Error> {
+        let names = volume_names(job.mounts());
+        // A job whose volume has gone can still be changed, for example to disable it.
+        let stored = self.table.get(&job.name);
+        if stored.is_some_and(|status| volume_names(status.job.mounts()) == names) {
+            return Ok(());
+        }
+        self.volumes().check(&names).map_err(|why| Error::Invalid {
+            name: job.name.clone(),
+            field: "volume",
+            why: why.to_string(),
+        })
     }
 
     fn find(&self, name: &JobName) -> Result<&JobStatus, Error> {

@@ -25,12 +25,28 @@ use tepui_core::ids::TaskId;
 use tepui_core::message::replicated::cost;
 use tepui_core::scheduler::replicated::Entries;
 use tepui_core::wire::{self, DecodeError};
-use tepui_workload::{entries_below, put_entry};
+use tepui_workload::{Constraint, entries_below, put_entry};
 
 const SETTINGS: &str = "settings";
 
 pub(super) fn put_job(job: &Job, step: &mut Step) {
-    put_entry(format!("job/{}", job.name), Some(job), step);
+    let key = format!("job/{}", job.name);
+    if job.mounts().is_empty() {
+        return put_entry(key, Some(job), step);
+    }
+    let mut guarded = job.clone();
+    guarded.constraints.push(Constraint::needs_named_volumes());
+    put_entry(key, Some(&guarded), step);
+}
+
+fn decode_job(value: &[u8]) -> Result<Job, DecodeError> {
+    let mut job: Job = wire::decode(value)?;
+    // If release 0.3.0 has rewritten the job, its mounts are lost, and the constraint must stay.
+    if !job.mounts().is_empty() {
+        let guard = Constraint::needs_named_volumes();
+        job.constraints.pop_if(|last| *last == guard);
+    }
+    Ok(job)
 }
 
 pub(super) fn put_settings(term: u64, size: DefaultSize, step: &mut Step) {
@@ -126,7 +142,7 @@ impl Jobs {
             for (_, record) in entries_below(entries, &format!("result/{key}/")) {
                 history.push_back(Arc::new(wire::decode(record)?));
             }
-            self.load_job(wire::decode(value)?, early::decode_state(state)?, history);
+            self.load_job(decode_job(value)?, early::decode_state(state)?, history);
         }
         let stored = self.table.values().filter_map(|status| status.zone_rules());
         let newer = stored.filter(|version| *version > zone_rules_version());

@@ -219,6 +219,8 @@ pub enum Wait {
     Behind { first: SubmissionId },
     /// The queue has not compared the submission with offers yet.
     Offers,
+    /// A named volume cannot be mounted now, or its host cannot run a member. The text says why.
+    Volume(String),
 }
 
 impl Wait {
@@ -236,7 +238,7 @@ impl fmt::Display for Wait {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Wait::Master => f.write_str("the scheduler is not connected to a master"),
-            Wait::Secret(why) => f.write_str(why),
+            Wait::Secret(why) | Wait::Volume(why) => f.write_str(why),
             Wait::RunningMax(most) => {
                 let members = counted(most, "running member");
                 write!(f, "its limit of {members} is reached")

@@ -10,7 +10,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::ids::TaskId;
 use tepui_core::wire;
-use tepui_workload::{Constraint, Needs, Operator, TaskSpec};
+use tepui_workload::{Constraint, Container, Needs, Operator, TaskSpec, volume_names};
 
 /// The number of a submission. Numbers start at 1, and are not used again.
 pub type SubmissionId = u64;
@@ -89,6 +89,12 @@ impl Submission {
     #[must_use]
     pub fn time_limit(&self) -> Option<Duration> {
         self.template.spec.time_limit
+    }
+
+    /// The full names of the volumes that each member mounts.
+    #[must_use]
+    pub fn volume_names(&self) -> Vec<String> {
+        volume_names(self.template.spec.mounts())
     }
 
     /// Checks what does not depend on other submissions. The command, the container and the
@@ -171,6 +177,10 @@ impl Submission {
         require(self.template.spec.executor.is_none(), "executor", || {
             "the queue does not support custom executors: use a command".into()
         })?;
+        let container = self.template.spec.container.as_ref();
+        if let Some(why) = container.and_then(Container::full_mount_problem) {
+            return Err(Error::invalid("volume", why));
+        }
         let is_limit = |limit: Duration| !limit.is_zero() && limit <= Submission::TIME_LIMIT_MAX;
         require(self.time_limit().is_none_or(is_limit), "time limit", || {
             "use more than 0 and at most 366 days, or no limit".into()

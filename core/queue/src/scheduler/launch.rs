@@ -213,6 +213,7 @@ impl Queue {
         let mut spec = submission.template.spec.clone();
         spec.name.clone_from(&submission.name);
         self.default_user.apply(&mut spec);
+        self.volumes.resolve(&mut spec);
         set_variable(&mut spec, "TEPUI_SUBMISSION_ID", first_task.id.to_string());
         set_variable(&mut spec, "TEPUI_ATTEMPT", first_task.attempt.to_string());
         if submission.array.is_some() {

@@ -13,6 +13,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
+use tepui_core::ids::AgentId;
 use tepui_core::model::ClaimState;
 use tepui_core::resources::{Role, Scalar};
 use tepui_core::time::{Now, Time, Wall};
@@ -29,6 +30,8 @@ struct ClassKey {
     accepts_revocable: bool,
     constraints: Vec<Constraint>,
     hosts: u32,
+    #[serde(default)]
+    volumes: Vec<String>,
 }
 
 impl ClassKey {
@@ -43,6 +46,7 @@ impl ClassKey {
             accepts_revocable: needs.accepts_revocable,
             constraints: submission.template.constraints.clone(),
             hosts: submission.hosts,
+            volumes: submission.volume_names(),
         }
     }
 }
@@ -71,6 +75,9 @@ pub(super) struct Class {
     pub(super) verdict: Option<Verdict>,
     /// How many unfinished submissions belong to the class.
     submissions: usize,
+    /// The agent on which the named volumes of the class were last open.
+    #[serde(default)]
+    pub(super) pinned: Option<AgentId>,
 }
 
 impl Class {
@@ -89,6 +96,14 @@ impl Class {
             by_limit: BTreeSet::new(),
             verdict: None,
             submissions: 0,
+            pinned: None,
+        }
+    }
+
+    pub(super) fn pin(&mut self, agent_id: &AgentId) {
+        self.pinned = Some(agent_id.clone());
+        if let Some(census) = &mut self.census {
+            census.pin(self.pinned.clone());
         }
     }
 
@@ -97,7 +112,8 @@ impl Class {
         if self.census.is_some() {
             return 0;
         }
-        let census = Census::new(&self.constraints);
+        let mut census = Census::new(&self.constraints);
+        census.pin(self.pinned.clone());
         self.census = Some(match self.hosts {
             1 => census,
             _ => census.one_per_agent(),
@@ -108,7 +124,8 @@ impl Class {
 
     pub(super) fn never_fits(&self) -> bool {
         let state = self.verdict.as_ref().map(|verdict| verdict.state);
-        state == Some(ClaimState::Impossible)
+        // The host of a volume may return, and the volume may move.
+        state == Some(ClaimState::Impossible) && self.pinned.is_none()
     }
 
     /// Whether the class's submissions cannot become first.

@@ -40,7 +40,7 @@ use tepui_core::scheduler::replicated::Entries;
 use tepui_core::time::{Now, Time, Wall};
 use tepui_core::wire::DecodeError;
 use tepui_workload::attempts::Attempts;
-use tepui_workload::{DefaultUser, Kills, Pool, SecretVersions};
+use tepui_workload::{DefaultUser, Kills, KnownVolumes, Pool, SecretVersions};
 use users::Users;
 
 type Step = tepui_core::scheduler::replicated::Step<Output>;
@@ -93,6 +93,8 @@ pub struct Queue {
     attempts: Attempts<(MemberKey, u32)>,
     kills: Kills,
     secrets: SecretVersions,
+    #[serde(default)]
+    volumes: KnownVolumes,
     metrics: Metrics,
     /// The writes, calls and outputs of the current step.
     step: Step,
@@ -127,6 +129,7 @@ impl Queue {
             attempts: Attempts::default(),
             kills: Kills::default(),
             secrets: SecretVersions::default(),
+            volumes: KnownVolumes::default(),
             metrics: Metrics::default(),
             step: Step::default(),
         };
@@ -174,6 +177,28 @@ impl Queue {
         let users = entries.filter(|entry| !entry.submission().template.spec.secrets.is_empty());
         for id in users.map(|entry| entry.id).collect::<Vec<_>>() {
             self.edit(id, |_, _| ());
+        }
+    }
+
+    /// Sets the named volumes. Members start only while theirs are open, and on their agent.
+    pub fn set_volumes(&mut self, now: Now, volumes: KnownVolumes, pool: &mut Pool) {
+        self.now = now;
+        let before = core::mem::replace(&mut self.volumes, volumes);
+        let mut changed = Vec::new();
+        for entry in self.table.values() {
+            let names = entry.submission().volume_names();
+            if before.locate(&names).ok() != self.volumes.locate(&names).ok() {
+                changed.push(entry.id);
+            }
+        }
+        for id in changed {
+            // The master's verdict and any eviction were about the previous agent.
+            self.line.set_verdict(id, None);
+            if self.plan.head.as_ref().is_some_and(|head| head.id == id) {
+                self.drop_head(pool);
+            }
+            self.index(id);
+            self.plan.request_offers(now.mono);
         }
     }
 
@@ -343,12 +368,20 @@ impl Queue {
         if self.line.set(entry, self.may_start(entry), self.now) {
             self.plan.request_offers(self.now.mono);
         }
+        if let Ok(Some(agent_id)) = self.volumes.locate(&entry.submission().volume_names()) {
+            let class = self.line.class_mut(id).expect("the submission is listed");
+            class.pin(agent_id);
+        }
     }
 
     fn may_start(&self, entry: &Entry) -> bool {
         let names = entry.submission().template.spec.secrets.names();
         entry.startable() > 0
             && self.secrets.has_all(names)
+            && self
+                .volumes
+                .locate(&entry.submission().volume_names())
+                .is_ok()
             && !self.is_user_full(&entry.submission().owner)
     }
 

@@ -333,7 +333,7 @@ impl Queue {
         first
     }
 
-    fn drop_head(&mut self, pool: &mut Pool) {
+    pub(super) fn drop_head(&mut self, pool: &mut Pool) {
         if let Some(head) = self.plan.head.take() {
             pool.withdraw(&claim_name(head.id));
         }

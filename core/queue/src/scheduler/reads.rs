@@ -112,6 +112,9 @@ impl Queue {
         if let Some(why) = self.secrets.why_waiting(secrets) {
             return Some(Wait::Secret(why));
         }
+        if let Err(why) = self.volumes.locate(&entry.submission().volume_names()) {
+            return Some(Wait::Volume(why.to_string()));
+        }
         if entry.startable() == 0 {
             return Some(Wait::RunningMax(counts.running));
         }
@@ -126,7 +129,13 @@ impl Queue {
         }
         if let Some(verdict) = &class.verdict {
             let why = verdict.state.to_string();
-            return Some(if class.never_fits() {
+            return Some(if let Some(agent_id) = &class.pinned {
+                let agent = pool.agent(agent_id);
+                let host = agent.map_or(agent_id.as_str(), |agent| &agent.hostname);
+                Wait::Volume(format!(
+                    "it can run only on {host}, which has its named volumes, and it {why}"
+                ))
+            } else if class.never_fits() {
                 Wait::NeverFits(why)
             } else if class.needs.accepts_revocable {
                 Wait::Idle

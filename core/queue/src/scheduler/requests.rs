@@ -4,6 +4,7 @@
 use super::entry::{Accepted, Entry, Progress};
 use super::{MemberKey, Queue, storage};
 use crate::{Done, Ending, Error, Output, Request, Submission, SubmissionId};
+use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use tepui_core::time::Now;
@@ -45,6 +46,9 @@ impl Queue {
                 return Ok(());
             }
             return Err(Error::KeyInUse(id));
+        }
+        if let Err(why) = self.volumes.check(&submission.volume_names()) {
+            return Err(Error::invalid("volume", why.to_string()));
         }
         let max = self.config.accepted_bytes_max();
         if self.metrics.bytes >= max {

@@ -17,6 +17,7 @@ use crate::{SubmissionId, TaskKey};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::str::FromStr;
 use serde::Serialize;
@@ -24,7 +25,7 @@ use tepui_core::ids::TaskId;
 use tepui_core::message::replicated::ENTRY_BYTES;
 use tepui_core::scheduler::replicated::Entries;
 use tepui_core::wire::{self, DecodeError};
-use tepui_workload::{entries_below, put_entry};
+use tepui_workload::{Constraint, entries_below, put_entry};
 
 const NEXT: &str = "queue/next";
 /// The typical length of a key.
@@ -35,7 +36,24 @@ pub(super) fn put_next(id: SubmissionId, step: &mut Step) {
 }
 
 pub(super) fn put_accepted(id: SubmissionId, accepted: Option<&Accepted>, step: &mut Step) {
-    put_entry(format!("queue/submission/{id}"), accepted, step);
+    let mut stored = accepted.cloned();
+    if let Some(Accepted { submission, .. }) = &mut stored
+        && !submission.template.spec.mounts().is_empty()
+    {
+        let constraints = &mut Arc::make_mut(submission).template.constraints;
+        constraints.push(Constraint::needs_named_volumes());
+    }
+    put_entry(format!("queue/submission/{id}"), stored.as_ref(), step);
+}
+
+fn decode_accepted(value: &[u8]) -> Result<Accepted, DecodeError> {
+    let mut accepted: Accepted = wire::decode(value)?;
+    let template = &mut Arc::make_mut(&mut accepted.submission).template;
+    if !template.spec.mounts().is_empty() {
+        let guard = Constraint::needs_named_volumes();
+        template.constraints.pop_if(|last| *last == guard);
+    }
+    Ok(accepted)
 }
 
 pub(super) fn put_progress(id: SubmissionId, progress: Option<&Progress>, step: &mut Step) {
@@ -86,7 +104,7 @@ impl Queue {
             let Some(progress) = entries.get(&format!("queue/progress/{id}")) else {
                 return Err(malformed(format!("submission {id} has no progress")));
             };
-            let entry = Entry::new(id, wire::decode(value)?, wire::decode(progress)?);
+            let entry = Entry::new(id, decode_accepted(value)?, wire::decode(progress)?);
             table.insert(id, entry);
         }
         for (key, value) in entries_below(entries, "queue/member/") {

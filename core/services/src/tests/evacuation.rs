@@ -34,7 +34,13 @@ fn direct(bench: &mut Bench, action: EvacuationAction) {
         action,
     };
     let evacuations = vec![evacuation];
-    follow(bench, &Directives { evacuations });
+    follow(
+        bench,
+        &Directives {
+            evacuations,
+            ..Directives::default()
+        },
+    );
 }
 
 fn progress(bench: &Bench) -> EvacuationProgress {
@@ -78,8 +84,15 @@ fn tasks_are_replaced_first_however_long_it_takes_and_under_a_new_leader() {
 fn tasks_stay_once_the_directive_is_withdrawn() {
     let mut bench = on_first_agent(&[app("/web", 2)]);
     let old = bench.task_ids("/web");
+    let stored = |bench: &Bench| {
+        let moves: (u64, Vec<TaskId>) =
+            tepui_core::wire::decode(&bench.entries[keys::MOVES]).unwrap();
+        moves.1
+    };
     direct(&mut bench, EvacuationAction::ReplaceAll);
+    assert_eq!(stored(&bench), old);
     follow(&mut bench, &Directives::default());
+    assert_eq!(stored(&bench), []);
     bench.settle();
     assert_eq!(bench.task_ids("/web"), old);
     assert!(bench.services.moving_tasks().is_empty());

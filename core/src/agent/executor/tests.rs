@@ -39,6 +39,7 @@ fn task(name: &str) -> Arc<TaskInfo> {
         labels: vec![],
         kill_grace: None,
         verbatim: Arc::default(),
+        mounts: Vec::new(),
     })
 }
 

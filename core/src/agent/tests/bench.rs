@@ -113,6 +113,7 @@ pub fn task(name: &str, executor: Option<&str>) -> Arc<TaskInfo> {
         labels: Vec::new(),
         kill_grace: None,
         verbatim: Arc::default(),
+        mounts: Vec::new(),
     })
 }
 

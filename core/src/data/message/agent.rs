@@ -107,6 +107,10 @@ pub struct Reregistration {
     /// The agent's [`wire::VERSION`](crate::wire::VERSION); 0 before version 8.
     #[serde(default)]
     pub version: u16,
+    /// Whether executors of a framework that was torn down still run. Their tasks are not reported,
+    /// but may still mount named volumes.
+    #[serde(default)]
+    pub is_tearing_down: bool,
 }
 
 /// A message from an agent to a master.

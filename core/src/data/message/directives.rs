@@ -5,8 +5,10 @@
 //! [`Directives`] or [`SchedulerReport`].
 
 use crate::ids::{AgentId, TaskId};
+use crate::model::{MountReport, VolumeDirectory};
 use crate::procedure::{ProcedureId, RUNNING_MAX};
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
@@ -25,6 +27,14 @@ const TEXT_BYTES_MAX: usize = 1_000;
 pub struct Directives {
     /// At most one entry for each running procedure.
     pub evacuations: Vec<Evacuation>,
+    /// For all schedulers but the one that publishes them: the named volumes that the scheduler
+    /// may mount. `None` if the cluster has no directory.
+    #[serde(default)]
+    pub volumes: Option<Arc<VolumeDirectory>>,
+    /// For the scheduler that publishes the named volumes: who else mounts them. `None` until a
+    /// master enforces its directory.
+    #[serde(default)]
+    pub mounts: Option<Arc<MountReport>>,
 }
 
 /// A scheduler's part in the current step of a procedure about hosts.

@@ -14,6 +14,7 @@ mod framework;
 mod host_services;
 mod maintenance;
 mod master;
+mod named_volume;
 mod offer;
 mod operation;
 mod quota;
@@ -37,6 +38,10 @@ pub use maintenance::{
     InverseOfferAnswer, InverseOfferStatus, Machine, MachineId, MachineMode, Unavailability, Window,
 };
 pub use master::MasterInfo;
+pub use named_volume::{
+    AppMount, LISTED_USERS_MAX, MOUNTS_MAX, MountReport, NAMED_VOLUMES_MAX, NamedVolume,
+    VolumeDirectory, VolumeRef, VolumeUser, VolumeUsers,
+};
 pub use offer::{Filters, InverseOffer, MalformedTask, Offer, OfferOperation};
 pub use operation::{OperationState, OperationStatus, ResourceOperation};
 pub use quota::{Limits, Quota, listed};

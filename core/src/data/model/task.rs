@@ -1,4 +1,4 @@
-use super::CommandInfo;
+use super::{CommandInfo, VolumeRef};
 use crate::ids::{AgentId, ExecutorId, FrameworkId, TaskId};
 use crate::resources::Resources;
 use crate::wire::repeated::Repeated;
@@ -72,6 +72,9 @@ pub struct TaskInfo {
     /// preserves the fields that the core does not use. Empty if there is no original.
     #[serde(with = "crate::wire::bytes")]
     pub verbatim: Arc<[u8]>,
+    /// The named volumes that the task may mount. The master checks these, and not `verbatim`.
+    #[serde(default)]
+    pub mounts: Vec<VolumeRef>,
 }
 
 fn repeated_resources<S: Serializer>(resources: &Resources, to: S) -> Result<S::Ok, S::Error> {

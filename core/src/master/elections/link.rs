@@ -2,13 +2,17 @@
 //! leading instances.
 
 use super::Elections;
+use crate::access::Rights;
 use crate::ids::Peer;
-use crate::master::leading::Effect;
-use crate::message::directives::{Directives, SchedulerReport};
+use crate::master::Subscriber;
+use crate::master::leading::{Effect, Leading};
+use crate::message::directives::{Directives, Evacuation, SchedulerReport};
 use crate::message::replicated::ToInstance;
 use crate::message::scheduler::ToScheduler;
 use crate::outbox::Outbox;
 use alloc::boxed::Box;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 /// What the master and a leading instance have last sent to each other.
@@ -17,6 +21,10 @@ pub(super) struct Link {
     peer: Peer,
     directives: Directives,
     pub(super) report: SchedulerReport,
+    /// The permissions for which `directives` has the named volumes. `None` until the first call of
+    /// the instance as the leader.
+    #[serde(default)]
+    rights: Option<Arc<Rights>>,
 }
 
 impl Link {
@@ -26,6 +34,34 @@ impl Link {
             peer,
             directives,
             report: SchedulerReport::default(),
+            rights: None,
+        }
+    }
+
+    fn send(&self, fx: &mut Outbox<Effect>) {
+        let directives = ToInstance::Directives(self.directives.clone());
+        let message = ToScheduler::Replicated(Box::new(directives));
+        let peer = self.peer;
+        fx.push(Effect::ToScheduler { peer, message });
+    }
+
+    /// Sends the scheduler `name` the directory of named volumes, or the report about them if it is
+    /// their publisher, unless it has that already.
+    fn share_volumes(&mut self, name: &str, leading: &Leading, fx: &mut Outbox<Effect>) {
+        let Some(rights) = &self.rights else { return };
+        let mut volumes = None;
+        let mut mounts = None;
+        match leading.published_volumes() {
+            Some(published) if published.scheduler == name => {
+                mounts = Some(Arc::new(leading.mount_report(published)));
+            }
+            Some(published) => volumes = Some(published.visible_to(rights)),
+            None => {}
+        }
+        if self.directives.volumes != volumes || self.directives.mounts != mounts {
+            self.directives.volumes = volumes;
+            self.directives.mounts = mounts;
+            self.send(fx);
         }
     }
 }
@@ -36,21 +72,59 @@ impl Elections {
         Some(&self.by_name.get(name)?.link.as_ref()?.report)
     }
 
-    /// Sends directives to a scheduler's leading instance, unless it has them or cannot read them.
+    /// Sends evacuations to a scheduler's leading instance, unless it has them or cannot read them.
     pub(in crate::master) fn direct(
         &mut self,
         name: &str,
-        directives: Directives,
+        evacuations: Vec<Evacuation>,
         fx: &mut Outbox<Effect>,
     ) {
         let election = self.by_name.get_mut(name);
         if let Some(link) = election.and_then(|election| election.link.as_mut())
-            && link.directives != directives
+            && link.directives.evacuations != evacuations
         {
-            link.directives.clone_from(&directives);
-            let message = ToScheduler::Replicated(Box::new(ToInstance::Directives(directives)));
-            let peer = link.peer;
-            fx.push(Effect::ToScheduler { peer, message });
+            link.directives.evacuations = evacuations;
+            link.send(fx);
+        }
+    }
+
+    pub(in crate::master) fn on_volumes_changed(
+        &mut self,
+        leading: &Leading,
+        fx: &mut Outbox<Effect>,
+    ) {
+        for (name, election) in &mut self.by_name {
+            if let Some(link) = &mut election.link {
+                link.share_volumes(name, leading, fx);
+            }
+        }
+    }
+
+    /// Brings a leading instance up to date about named volumes. Call this for its pings, which
+    /// thereby pace the reports, and before it receives its entries.
+    pub(super) fn refresh_volumes(
+        &mut self,
+        peer: Peer,
+        subscriber: Option<&Subscriber>,
+        leading: &Leading,
+        fx: &mut Outbox<Effect>,
+    ) {
+        for (name, election) in &mut self.by_name {
+            let Some(link) = election.link.as_mut().filter(|link| link.peer == peer) else {
+                continue;
+            };
+            let is_new = match (subscriber, &link.rights) {
+                (_, None) => true,
+                (Some(subscriber), Some(known)) => subscriber.rights != *known,
+                (None, Some(_)) => false,
+            };
+            if is_new {
+                let all = || Arc::new(Rights::all());
+                link.rights = Some(subscriber.map_or_else(all, |own| Arc::clone(&own.rights)));
+            }
+            if is_new || link.directives.mounts.is_some() {
+                link.share_volumes(name, leading, fx);
+            }
         }
     }
 

@@ -190,7 +190,12 @@ impl Elections {
             election.on_any_message(peer);
         }
         let result = match message.call {
-            Call::Replicated(call) => self.on_instance(peer, *call, cx),
+            Call::Replicated(call) => {
+                if matches!(*call, ToMaster::Ping { .. } | ToMaster::Fetch { .. }) {
+                    self.refresh_volumes(peer, subscriber.as_deref(), cx.leading, cx.fx);
+                }
+                self.on_instance(peer, *call, cx)
+            }
             _ => match self.admit(peer, subscriber, &message.call, cx) {
                 Ok(subscriber) => return cx.pass(leading::Input::call(peer, subscriber, message)),
                 Err(reject) => Err(reject),

@@ -16,6 +16,7 @@
 //! - `claims`: how capacity is held, and tasks are preempted, for work that fits no offer.
 //! - `tasks`: how tasks change; status updates, kills and reconciliation.
 //! - `operations`: reservations and volumes.
+//! - `mounts`: named volumes, which tasks mount by reference.
 //! - `maintenance`: machines on the schedule, and inverse offers.
 //! - `operator`: operators' requests, quotas, weights and the whitelist.
 //!
@@ -31,6 +32,7 @@ mod frameworks;
 mod input;
 mod invariants;
 mod maintenance;
+mod mounts;
 mod notice;
 mod offers;
 mod operations;
@@ -155,6 +157,12 @@ pub struct Leading {
     pub(super) whitelist: Option<Whitelist>,
     #[serde(default)]
     claims: Claims,
+    /// A copy of the registry's directory of named volumes.
+    #[serde(default)]
+    volumes: Option<mounts::Published>,
+    /// The version of the registry that `volumes` was last compared with.
+    #[serde(default)]
+    volumes_read_at: Option<u64>,
 }
 
 /// The beginning of all ids that this leader creates. No other leader creates such ids, in this
@@ -227,6 +235,8 @@ impl Leading {
             launch_reader: None,
             whitelist: None,
             claims: Claims::default(),
+            volumes: None,
+            volumes_read_at: None,
         }
     }
 

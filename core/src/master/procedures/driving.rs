@@ -91,14 +91,14 @@ impl MasterNode {
         let mut all = Vec::new();
         for scheduler in cx.schedulers() {
             if scheduler.report.is_some() {
-                let directives = serving.procedures.directives(scheduler.framework_id, cx);
-                all.push((String::from(scheduler.name), directives));
+                let evacuations = serving.procedures.evacuations(scheduler.framework_id, cx);
+                all.push((String::from(scheduler.name), evacuations));
             }
         }
-        for (name, directives) in all {
+        for (name, evacuations) in all {
             serving
                 .elections
-                .direct(&name, directives, &mut self.leading_fx);
+                .direct(&name, evacuations, &mut self.leading_fx);
         }
         for master in removed {
             let token = FIRST_TOKEN + u64::from(master.0);

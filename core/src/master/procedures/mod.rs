@@ -30,7 +30,7 @@ pub use store::STORE_NAME;
 use super::leading::{Effect, Input, Notice};
 use crate::ids::{FrameworkId, MasterId};
 use crate::log::ChangeState;
-use crate::message::directives::{Directives, Evacuation};
+use crate::message::directives::Evacuation;
 use crate::message::hosts::HostOrder;
 use crate::message::operator::{Answer, Request, RequestId};
 use crate::outbox::Outbox;
@@ -180,6 +180,17 @@ impl Procedures {
                 {
                     self.review_soon(now);
                 }
+                // The new leader of a scheduler needs its directives before it has reconciled its
+                // tasks, or it kills the replacements in flight as surplus.
+                if let Input::Stored {
+                    operation: Operation::ChangeScheduler { change, .. },
+                    ..
+                } = &input
+                    && matches!(change, SchedulerChange::Elect(_))
+                    && !self.running.is_empty()
+                {
+                    self.review_by(now.mono);
+                }
                 return Some(input);
             }
         }
@@ -306,15 +317,13 @@ impl Procedures {
     }
 
     /// What the scheduler of this framework must do.
-    fn directives(&self, framework_id: &FrameworkId, cx: &Context<'_>) -> Directives {
+    fn evacuations(&self, framework_id: &FrameworkId, cx: &Context<'_>) -> Vec<Evacuation> {
         if self.is_rescued {
-            return Directives::default();
+            return Vec::new();
         }
         let running = self.running.values();
         let evacuations = running.filter_map(|one| one.evacuation(framework_id, cx));
-        Directives {
-            evacuations: evacuations.collect(),
-        }
+        evacuations.collect()
     }
 
     /// Applies a record that the registry has stored.

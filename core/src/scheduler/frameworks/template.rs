@@ -120,6 +120,7 @@ impl TaskTemplate {
             labels: self.labels.clone(),
             kill_grace: self.kill_grace,
             verbatim: Arc::clone(&self.verbatim),
+            mounts: Vec::new(),
         })
     }
 }

@@ -303,6 +303,7 @@ fn accept(task: &str) -> Call {
             labels: Vec::new(),
             kill_grace: None,
             verbatim: Arc::default(),
+            mounts: Vec::new(),
         })])],
         filters: Filters::DEFAULT,
     }

@@ -47,6 +47,7 @@ pub fn reregister(nonce: u64, id: &AgentId) -> ToMaster {
         operations: Vec::new(),
         work_dir: None,
         version: tepui_core::wire::VERSION,
+        is_tearing_down: false,
     }))
 }
 

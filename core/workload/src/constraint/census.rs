@@ -22,6 +22,9 @@ pub struct Census {
     changes: u64,
     #[serde(default)]
     in_any_region: bool,
+    /// The only agent that may be used.
+    #[serde(default)]
+    pinned: Option<AgentId>,
 }
 
 impl Census {
@@ -48,6 +51,22 @@ impl Census {
     pub fn in_any_region(mut self) -> Census {
         self.in_any_region = true;
         self
+    }
+
+    /// Allows only the agent that has the work's named volumes, in whichever region it is. `None`
+    /// lifts that rule. Claims follow it too.
+    pub fn pin(&mut self, agent_id: Option<AgentId>) {
+        self.pinned = agent_id;
+    }
+
+    /// The agent that [`Self::pin`] has set.
+    #[must_use]
+    pub fn pinned(&self) -> Option<&AgentId> {
+        self.pinned.as_ref()
+    }
+
+    pub(crate) fn is_pinned_elsewhere(&self, agent: &Agent) -> bool {
+        self.pinned.as_ref().is_some_and(|id| *id != agent.id)
     }
 
     /// Adds one task instance on `agent` to the counts.
@@ -111,14 +130,18 @@ impl Census {
     /// Whether the agent satisfies the constraints if the other instances are ignored.
     #[must_use]
     pub fn matches(&self, agent: &Agent) -> bool {
-        self.allows_region_of(agent) && self.rules.iter().all(|rule| rule.matches(agent))
+        !self.is_pinned_elsewhere(agent)
+            && self.allows_region_of(agent)
+            && self.rules.iter().all(|rule| rule.matches(agent))
     }
 
     /// Whether instances may run outside the masters' region, because a constraint names `@region`.
     #[must_use]
     pub fn asks_for_regions(&self) -> bool {
         let mut rules = self.rules.iter();
-        self.in_any_region || rules.any(|rule| rule.constraint.field == "@region")
+        self.in_any_region
+            || self.pinned.is_some()
+            || rules.any(|rule| rule.constraint.field == "@region")
     }
 
     pub(crate) fn allows_region_of(&self, agent: &Agent) -> bool {
@@ -133,6 +156,7 @@ impl Census {
         self.changes == later.changes
             && self.total == later.total
             && self.one_per_agent == later.one_per_agent
+            && self.pinned == later.pinned
             && ours.eq(theirs)
     }
 
@@ -153,7 +177,10 @@ impl Census {
     #[must_use]
     pub fn admits(&self, agent: &Agent) -> bool {
         let is_taken = self.one_per_agent && self.by_agent.contains_key(&agent.id);
-        !is_taken && self.allows_region_of(agent) && self.violated(agent).is_none()
+        !is_taken
+            && !self.is_pinned_elsewhere(agent)
+            && self.allows_region_of(agent)
+            && self.violated(agent).is_none()
     }
 
     /// The first constraint that forbids another instance on the agent.

@@ -1,6 +1,6 @@
 //! Containers, their volumes and their networks.
 
-use super::ContainerOptions;
+use super::{ContainerOptions, Mount};
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -25,6 +25,9 @@ pub struct Container {
     /// How the program runs. Only for [`ContainerKind::Mesos`].
     #[serde(default)]
     pub options: ContainerOptions,
+    /// The named volumes that are mounted into the container.
+    #[serde(default)]
+    pub mounts: Vec<Mount>,
 }
 
 /// The program that runs a container.

@@ -6,6 +6,7 @@ mod defaults;
 mod fetch;
 mod group;
 mod limits;
+mod mount;
 mod options;
 mod ports;
 mod secrets;
@@ -21,6 +22,7 @@ pub use defaults::{Defaults, UnknownDefaults};
 pub use fetch::Fetch;
 pub use group::{GroupMember, GroupSpec, SharedDirectory, TaskAmounts};
 pub use limits::{Limit, ResourceLimits};
+pub use mount::Mount;
 pub use options::{
     ConfigFile, ContainerOptions, ExtraHost, OptionProblem, Surroundings, Tmpfs, Ulimit,
 };

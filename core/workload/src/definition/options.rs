@@ -2,6 +2,7 @@
 
 mod rules;
 
+pub(super) use rules::is_plain_path;
 pub use rules::{OptionProblem, Surroundings};
 
 use alloc::collections::{BTreeMap, BTreeSet};

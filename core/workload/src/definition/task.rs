@@ -1,7 +1,8 @@
 //! The description of one task, and its translation to `TaskInfo`.
 
 use super::{
-    Container, Defaults, Fetch, HealthCheck, LinuxInfo, Network, Port, ResourceLimits, Secrets,
+    Container, Defaults, Fetch, HealthCheck, LinuxInfo, Mount, Network, Port, ResourceLimits,
+    Secrets,
 };
 use crate::{Placement, messages};
 use alloc::string::String;
@@ -10,7 +11,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::ids::{ExecutorId, TaskId};
-use tepui_core::model::{CommandInfo, ExecutorInfo, Label, TaskInfo};
+use tepui_core::model::{CommandInfo, ExecutorInfo, Label, NamedVolume, TaskInfo};
 use tepui_core::resources::Resources;
 use tepui_mesos_v1::{protobuf, v1};
 
@@ -67,6 +68,10 @@ pub struct TaskSpec {
     /// The names of the command's variables that yield to an image's variable of the same name.
     #[serde(default)]
     pub default_variables: Vec<String>,
+    /// The volume of each of [`Self::mounts`], in the same order. The master refuses a task with a
+    /// mount that has none. See [`Self::resolve_mounts`].
+    #[serde(default)]
+    pub mounted: Vec<NamedVolume>,
 }
 
 /// A task's information for service discovery.
@@ -99,6 +104,18 @@ impl TaskSpec {
         if let Some(container) = &mut self.container {
             container.kind = super::ContainerKind::Mesos;
         }
+    }
+
+    /// The named volumes that the task mounts, as its definition gives them.
+    #[must_use]
+    pub fn mounts(&self) -> &[Mount] {
+        self.container.as_ref().map_or(&[], |own| &own.mounts)
+    }
+
+    /// Looks up the volume of each mount. Returns false if `find` has none for one of them.
+    pub fn resolve_mounts(&mut self, find: &dyn Fn(&Mount) -> Option<NamedVolume>) -> bool {
+        self.mounted = self.mounts().iter().map_while(find).collect();
+        self.mounted.len() == self.mounts().len()
     }
 
     /// Whether the task has an image, which gets what Docker would give it.
@@ -155,6 +172,7 @@ impl TaskSpec {
                 })
             },
         );
+        let mounts = messages::references(&self);
         Arc::new(TaskInfo {
             task_id,
             name: self.name,
@@ -166,6 +184,7 @@ impl TaskSpec {
             labels: self.labels,
             kill_grace: self.kill_grace,
             verbatim: protobuf::encode(&message).into(),
+            mounts,
         })
     }
 }

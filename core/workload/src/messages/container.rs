@@ -31,6 +31,8 @@ pub(super) fn container(spec: &TaskSpec, host_ports: &[u16]) -> Option<Box<v1::C
         privileged: _,
         parameters: _,
         options: _,
+        // Read by `volumes::named`.
+        mounts: _,
     } = container;
     let mapped = |index: usize| match spec.network {
         Network::Bridge | Network::Named(_) => mappings(spec, host_ports, index),
@@ -86,6 +88,7 @@ pub(super) fn container(spec: &TaskSpec, host_ports: &[u16]) -> Option<Box<v1::C
             VolumeSource::Persistent(_) => {}
         }
     }
+    out.named_volumes = super::volumes::named(spec);
     secrets::add_files_and_login(&spec.secrets, &mut out);
     Some(out)
 }

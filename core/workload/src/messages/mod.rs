@@ -14,7 +14,7 @@ mod volumes;
 pub(crate) use group::{group_executor, nest};
 pub(crate) use options::rlimit_type;
 pub(crate) use task::task;
-pub(crate) use volumes::{has_volumes, volume_options};
+pub(crate) use volumes::{has_volumes, references, volume_options};
 
 use crate::CheckResult;
 use alloc::string::String;

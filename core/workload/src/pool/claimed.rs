@@ -173,7 +173,9 @@ impl Claimed {
         reach.avoid.extend_from_slice(&self.terms.avoid);
         reach.avoid.sort();
         reach.avoid.dedup();
-        if !self.terms.only.is_empty() {
+        if let Some(agent_id) = self.census.pinned() {
+            claim.only = vec![agent_id.clone()];
+        } else if !self.terms.only.is_empty() {
             claim.only.clone_from(&self.terms.only);
         } else if reach.is_incomplete || reach.avoid.len() > CLAIM_AGENTS_MAX {
             let admitted = known().filter(|agent| self.census.admits(agent));

@@ -108,7 +108,9 @@ impl Pool {
         let mut findings = Findings::new(demand.needs, self.interest.is_subscribed());
         let mut tally = Tally::default();
         let mut offers = Vec::new();
-        for seen in self.agents.iter().take(agents_max) {
+        let usable = self.agents.iter();
+        let usable = usable.filter(|seen| !census.is_pinned_elsewhere(&seen.agent));
+        for seen in usable.take(agents_max) {
             let last = seen.last.as_ref();
             let Some((supply, at)) = last.filter(|(_, at)| at.mono >= waiting.started()) else {
                 findings.add_silent();
@@ -148,8 +150,20 @@ impl Pool {
                 });
             }
         }
-        let unexamined = self.agents.iter().len().saturating_sub(agents_max);
-        let mut sentence = findings.sentence(unexamined);
+        let mut sentence = match census.pinned() {
+            None => findings.sentence(self.agents.iter().len().saturating_sub(agents_max)),
+            Some(agent_id) => match self.agent(agent_id) {
+                Some(agent) => format!(
+                    "It can run only on {}, which has its named volumes. {}",
+                    agent.hostname,
+                    findings.sentence(0)
+                ),
+                None => format!(
+                    "It can run only on agent {agent_id}, which has its named volumes. That agent \
+                     makes no offers: it is full, deactivated or away."
+                ),
+            },
+        };
         if let Some(progress) = demand.claim.and_then(|name| self.claim_progress(name)) {
             sentence = format!("{sentence} {progress}");
         }

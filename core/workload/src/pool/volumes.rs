@@ -15,12 +15,12 @@ use alloc::vec;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use tepui_core::ids::{AgentId, FrameworkId, OperationId};
-use tepui_core::model::{Offer, OfferOperation, ResourceOperation};
+use tepui_core::model::{NamedVolume, Offer, OfferOperation, ResourceOperation};
 use tepui_core::resources::{
     Reservation, ReservationType, Resource, Resources, Role, Scalar, Volume,
 };
 
-const FRAMEWORK_LABEL: &str = "framework_id";
+const FRAMEWORK_LABEL: &str = NamedVolume::OWNER_LABEL;
 const KEY_LABEL: &str = "instance";
 
 /// The number of instances with persistent volumes on each agent that has any.

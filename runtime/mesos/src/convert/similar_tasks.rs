@@ -167,12 +167,14 @@ fn complete(task: &mut TaskInfo, first: &First) {
         command,
         labels,
         kill_grace,
+        mounts,
     } = &*first.task;
     task.resources.clone_from(resources);
     task.executor.clone_from(executor);
     task.command.clone_from(command);
     task.labels.clone_from(labels);
     task.kill_grace = *kill_grace;
+    task.mounts.clone_from(mounts);
     task.verbatim = [&task.verbatim[..], &first.verbatim[..]].concat().into();
 }
 

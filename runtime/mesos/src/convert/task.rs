@@ -8,8 +8,10 @@ use crate::v1;
 use crate::v1::environment;
 use std::sync::Arc;
 use tepui_core::ids::FrameworkId;
-use tepui_core::model::{CommandInfo, ExecutorInfo, Label, MalformedTask, TaskInfo, TaskState};
-use tepui_core::resources::Resources;
+use tepui_core::model::{
+    CommandInfo, ExecutorInfo, Label, MalformedTask, TaskInfo, TaskState, VolumeRef,
+};
+use tepui_core::resources::{Resources, Role};
 
 /// Converts the description of a task that the framework `framework_id` launches.
 ///
@@ -62,6 +64,7 @@ impl<'a> Launched<'a> {
             labels: labels_to_core(info.labels.as_ref()),
             kill_grace: grace_to_core(info.kill_policy.as_ref()),
             verbatim: verbatim(info),
+            mounts: mounts_to_core(info.container.as_deref())?,
         })
     }
 
@@ -90,6 +93,23 @@ impl<'a> Launched<'a> {
         self.executor = Some((info, Arc::clone(&converted)));
         Ok(converted)
     }
+}
+
+/// The references to named volumes in a task's container, which the master checks.
+fn mounts_to_core(container: Option<&v1::ContainerInfo>) -> Result<Vec<VolumeRef>, ConvertError> {
+    let mut mounts = Vec::new();
+    for mount in container.iter().flat_map(|own| &own.named_volumes) {
+        let role = Role::new(mount.role.as_deref().unwrap_or_default()).map_err(|error| {
+            ConvertError::new(format!("A named volume has an invalid role: {error}"))
+        })?;
+        mounts.push(VolumeRef {
+            name: mount.name.clone().unwrap_or_default(),
+            role,
+            persistence_id: mount.persistence_id.clone().unwrap_or_default(),
+            read_only: mount.read_only == Some(true),
+        });
+    }
+    Ok(mounts)
 }
 
 /// Describes a task that cannot be launched, because it or another task of its group is invalid.

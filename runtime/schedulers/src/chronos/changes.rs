@@ -141,7 +141,9 @@ pub fn check_newest_settings<'a>(
         return Ok(());
     }
     for job in jobs {
-        let setting = if job.container.iter().any(|own| !own.options.is_empty()) {
+        let setting = if !job.mounts().is_empty() {
+            "named volumes"
+        } else if job.container.iter().any(|own| !own.options.is_empty()) {
             "options of its container, such as workdir"
         } else if let Some(setting) = newest_setting(job)
             && has_nodes_before_0_3(api)

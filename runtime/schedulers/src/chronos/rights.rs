@@ -6,7 +6,7 @@ use super::{Api, PREFIXES, queue};
 use crate::rights::may_launch;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
-use tepui_core::access::{Action, Object};
+use tepui_core::access::{Action, Object, one_off};
 use tepui_jobs::{Error, Job, JobName, Jobs, Request, Trigger};
 use tepui_process::access::{Caller, Need};
 
@@ -107,7 +107,7 @@ impl Api {
         // A one-off command in the group of its app reaches no more than the app does.
         let group = job.network_group.as_deref().unwrap_or_default();
         if let Some(zone) = job.network_zone()
-            && !tepui_core::access::one_off::is_in_group(job.name.as_str(), group)
+            && !one_off::is_in_group(job.name.as_str(), group)
         {
             let apps = format!("{}/%", zone.as_str().trim_end_matches('/'));
             let apps_object = Object::app(&apps);
@@ -124,6 +124,31 @@ impl Api {
         let object = Object::job(job.name.as_str());
         let default = &self.settings.default_user;
         may_launch(&self.caller, &object, &job.outline(), default).map_err(forbidden)
+    }
+
+    /// Checks that the caller may mount the job's named volumes. Call this after
+    /// [`Self::check_job`], which checks the permission on the app of a one-off command.
+    pub(super) async fn check_mounts(&self, job: &Job) -> Result<(), Refusal> {
+        let mut others = job.mounts().to_vec();
+        others.retain(|mount| !self.caller.rights().may_mount(&mount.volume));
+        if !others.is_empty()
+            && let Some(app) = one_off::app_of(job.name.as_str())
+        {
+            let volumes = self.instance.read(|jobs: &Jobs, _| jobs.volumes().clone());
+            let volumes = volumes.await?;
+            others.retain(|mount| !volumes.is_mounted_by(&app, mount));
+        }
+        let Some(mount) = others.first() else {
+            return Ok(());
+        };
+        let what = format!(
+            "mount the volume {:.255} in job {}, which requires the permission to change all apps \
+             of the volume's group",
+            mount.volume, job.name
+        );
+        let object = Object::app(&mount.volume);
+        let why = self.caller.forbid(Action::UpdateApps, &object, &what);
+        Err(forbidden(why))
     }
 
     /// Checks the permissions for a deletion. It also changes the job's children, which lose a
@@ -160,7 +185,13 @@ impl Api {
                 .map_err(|refusal| forbidden(refusal.message))
         };
         match request {
-            Request::Post(posts) => posts.iter().try_for_each(|post| self.check_job(&post.job)),
+            Request::Post(posts) => {
+                for post in posts {
+                    self.check_job(&post.job)?;
+                    self.check_mounts(&post.job).await?;
+                }
+                Ok(())
+            }
             Request::Delete { name, .. } => self.check_delete(name).await,
             // Arguments become part of the shell command, so they require the permission to define
             // the job.
@@ -169,7 +200,8 @@ impl Api {
                 let name = name.clone();
                 let find = move |jobs: &Jobs, _| jobs.job(name.as_str()).cloned().ok_or(name);
                 let status = self.instance.read(find).await?.map_err(Error::UnknownJob)?;
-                self.check_job(status.job())
+                self.check_job(status.job())?;
+                self.check_mounts(status.job()).await
             }
             Request::Run { name, .. } | Request::MarkSuccess { name } | Request::Kill { name } => {
                 self.require(Action::RunJobs, name)

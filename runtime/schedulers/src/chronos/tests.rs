@@ -3,8 +3,9 @@ use axum::body::{Body, to_bytes};
 use axum::http::Request;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
+use tepui_core::message::directives::Directives;
 use tepui_core::rng::Rng;
-use tepui_core::scheduler::replicated::{Entries, Replicated};
+use tepui_core::scheduler::replicated::{Entries, Replicated, Step};
 use tepui_core::time::{Now, Time};
 use tepui_process::access::Identity;
 
@@ -19,13 +20,18 @@ impl Client {
     }
 
     pub fn router() -> Router {
+        Client::router_with(&Directives::default())
+    }
+
+    fn router_with(directives: &Directives) -> Router {
         let now = Now {
             mono: Time::ZERO,
             wall: changes::now(),
         };
         let config = tepui_jobs::Config::default();
         let rng = Rng::from_seed(1, "jobs");
-        let jobs = Jobs::restore(&config, now, 1, rng, &Entries::new()).unwrap();
+        let mut jobs = Jobs::restore(&config, now, 1, rng, &Entries::new()).unwrap();
+        jobs.on_directives(now, directives, &mut Step::default());
         start(
             &crate::instance::alone("here:4400", jobs),
             Settings::default(),
@@ -543,12 +549,85 @@ async fn a_network_group_and_a_file_mode_are_refused_while_an_earlier_release_ru
     let file = json!({ "path": "key", "secret": "shop/key", "mode": "0440" });
     let grouped = json!({ "name": "a", "command": "x", "networkGroup": "/shop" });
     let with_mode = json!({ "name": "a", "command": "x", "volumes": [file] });
-    for (job, setting) in [(grouped, "networkGroup"), (with_mode, "a mode")] {
+    let mount = json!({ "volume": "/shop/data", "path": "/data" });
+    let mounting = json!({ "name": "a", "command": "x", "volumes": [mount] });
+    for (job, setting) in [
+        (grouped, "networkGroup"),
+        (with_mode, "a mode"),
+        (mounting, "named volumes"),
+    ] {
         for line in ["POST /scheduler/iso8601", "POST /scheduler/check"] {
             let (status, text) = client.send(line, &job.to_string()).await;
             assert_eq!(status, 400, "{text}");
             assert!(text.contains(setting), "{text}");
             assert!(text.contains("are upgraded"), "{text}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_named_volume_requires_the_permission_for_its_group_or_an_app_that_mounts_it() {
+    use tepui_core::access::{Rights, Verb};
+    use tepui_core::model::{AppMount, VolumeDirectory};
+    let directory = VolumeDirectory {
+        unplaced: vec!["/shop/data".into()],
+        app_mounts: vec![AppMount {
+            app: "/shop/web".into(),
+            volume: "/shop/data".into(),
+            read_only: true,
+        }],
+        ..VolumeDirectory::default()
+    };
+    let router = Client::router_with(&Directives {
+        volumes: Some(Arc::new(directory)),
+        ..Directives::default()
+    });
+    for (apps, name, volume, read_only, wanted) in [
+        ("/shop/%", "a", "/shop/data", false, None),
+        ("/shop/%", "a", "/shop/other", false, Some(400)),
+        ("/bank/%", "a", "/shop/other", true, Some(403)),
+        ("/shop/data", "a", "/shop/data", true, Some(403)),
+        ("/shop/web", "a", "/shop/data", true, Some(403)),
+        (
+            "/shop/web",
+            "tepui-run.shop_web.1",
+            "/shop/data",
+            true,
+            None,
+        ),
+        (
+            "/shop/web",
+            "tepui-run.shop_web.1",
+            "/shop/data",
+            false,
+            Some(403),
+        ),
+        (
+            "/shop/api",
+            "tepui-run.shop_api.1",
+            "/shop/data",
+            true,
+            Some(403),
+        ),
+    ] {
+        let rights = Rights {
+            may: vec![Verb::Deploy],
+            apps: vec![apps.into()],
+            jobs: vec!["%".into()],
+            ..Rights::default()
+        };
+        let caller = Caller::of(Identity {
+            name: "shop".into(),
+            rights: Arc::new(rights),
+            ..Identity::anonymous()
+        });
+        let client = Client(router.clone().layer(axum::Extension(caller)));
+        let mount = json!({ "volume": volume, "path": "/data", "readOnly": read_only });
+        let job = json!({ "name": name, "image": "i", "volumes": [mount] }).to_string();
+        for path in ["iso8601", "queue", "queue?dryRun=true"] {
+            let (status, text) = client.send(&format!("POST /scheduler/{path}"), &job).await;
+            let refused = (status >= 300).then_some(status);
+            assert_eq!(refused, wanted, "{apps} {name} {path}: {text}");
         }
     }
 }

@@ -104,6 +104,7 @@ fn reregistration(info: Arc<AgentInfo>) -> agent::ToMaster {
         operations: Vec::new(),
         work_dir: None,
         version: tepui_core::wire::VERSION,
+        is_tearing_down: false,
     };
     agent::ToMaster::Reregister(Arc::new(report))
 }

@@ -65,6 +65,7 @@ impl Agent {
             operations: Vec::new(),
             work_dir: None,
             version: tepui_core::wire::VERSION,
+            is_tearing_down: false,
         }))
     }
 }

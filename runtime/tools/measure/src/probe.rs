@@ -157,6 +157,7 @@ impl Probe {
             labels: Vec::new(),
             kill_grace: None,
             verbatim: Arc::default(),
+            mounts: Vec::new(),
         })
     }
 }

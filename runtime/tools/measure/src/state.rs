@@ -234,6 +234,7 @@ impl Reporter {
             labels: Vec::new(),
             kill_grace: None,
             verbatim: Arc::default(),
+            mounts: Vec::new(),
         };
         TaskReport {
             framework_id: owner.id.clone().expect("each has one"),

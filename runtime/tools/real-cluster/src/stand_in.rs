@@ -35,6 +35,7 @@ pub(crate) fn of(task: &TaskInfo) -> TaskInfo {
         labels: Vec::new(),
         kill_grace: task.kill_grace,
         verbatim: Arc::default(),
+        mounts: Vec::new(),
     }
 }
 
@@ -62,6 +63,7 @@ mod tests {
                 labels: Vec::new(),
                 kill_grace: None,
                 verbatim: Arc::from(*b"a container"),
+                mounts: Vec::new(),
             });
             let expected = format!("{}; {run}", record_start());
             assert_eq!(task.command, Some(CommandInfo::shell(&expected)));

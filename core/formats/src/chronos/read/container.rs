@@ -18,19 +18,30 @@ pub(super) fn read(
         return Ok((None, Network::Host));
     };
     let fields = Fields::of(value, "it")?;
+    let mut volumes = Vec::new();
+    let mut mounts = Vec::new();
+    let entries = fields.list("volumes", |entry| match crate::mounts::read(entry)? {
+        Some(mount) => Ok((None, Some(mount))),
+        None => Ok((volume(Fields::of(entry, "it")?)?, None)),
+    })?;
+    for (volume, mount) in entries {
+        volumes.extend(volume);
+        mounts.extend(mount);
+    }
     let mut container = Container {
         kind: fields.choice("type", &KINDS)?,
         image: fields.optional_text("image")?,
         force_pull: fields.flag("forcePullImage", false)?,
         privileged: fields.flag("privileged", false)?,
         parameters: fields.pairs("parameters", "key")?,
-        volumes: Vec::from_iter(fields.objects("volumes", volume)?.into_iter().flatten()),
+        volumes,
+        mounts,
         // The caller reads these, because their keys are beside `container`.
         options: ContainerOptions::default(),
     };
-    // Secret files need a container. Without an image, Docker cannot provide one, so use the
-    // agent's own containerizer.
-    if container.image.is_none() && has_secret_files {
+    // Secret files and named volumes need a container. Without an image, Docker cannot provide
+    // one, so use the agent's own containerizer.
+    if container.image.is_none() && (has_secret_files || !container.mounts.is_empty()) {
         container.kind = ContainerKind::Mesos;
     }
     let kind = container.kind;

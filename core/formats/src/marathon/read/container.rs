@@ -54,6 +54,7 @@ pub fn read(json: &Field<'_>) -> Container {
             .collect(),
         // These have keys of their own, beside `container`.
         options: ContainerOptions::default(),
+        mounts: Vec::new(),
     }
 }
 

@@ -7,7 +7,8 @@ use alloc::format;
 use alloc::string::String;
 use tepui_services::App;
 use tepui_workload::{
-    Container, ContainerKind, LinuxInfo, Network, PersistentVolume, Port, Volume, VolumeSource,
+    Container, ContainerKind, LinuxInfo, Mount, Network, PersistentVolume, Port, Volume,
+    VolumeSource,
 };
 
 pub fn container_and_ports(json: &mut Object<'_>, app: &App, with_tepui: bool) {
@@ -63,6 +64,7 @@ fn mode(json: &mut Object<'_>, mode: &str) {
 /// An entry of `volumes`.
 enum Mounted<'a> {
     Volume(&'a Volume),
+    Named(&'a Mount),
     Secret(&'a (String, String)),
 }
 
@@ -75,6 +77,7 @@ fn container(json: &mut Object<'_>, container: &Container, app: &App, with_tepui
         privileged,
         parameters,
         volumes,
+        mounts,
         // Written by `labels_and_settings`.
         options: _,
     } = container;
@@ -83,9 +86,20 @@ fn container(json: &mut Object<'_>, container: &Container, app: &App, with_tepui
     let has_mappings = app.network != Network::Host;
     json.put("type", if is_docker { "DOCKER" } else { "MESOS" });
     let files = app.secrets.files.iter().map(Mounted::Secret);
-    let volumes = volumes.iter().map(Mounted::Volume).chain(files);
+    let named = mounts.iter().map(Mounted::Named);
+    let volumes = volumes
+        .iter()
+        .map(Mounted::Volume)
+        .chain(named)
+        .chain(files);
     json.objects("volumes", volumes, |json, mounted| match mounted {
         Mounted::Volume(own) => volume(json, own, app),
+        Mounted::Named(mount) => {
+            let entry = crate::mounts::write(mount);
+            json.put("containerPath", &entry["containerPath"]);
+            json.put("mode", &entry["mode"]);
+            json.put("external", &entry["external"]);
+        }
         Mounted::Secret((path, alias)) => {
             json.put("containerPath", path);
             json.put("secret", alias);

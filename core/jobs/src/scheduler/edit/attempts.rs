@@ -80,6 +80,7 @@ impl Edit<'_> {
         let defaults = self.context.config.defaults;
         let mut spec = spec::of(job, run, &task_id, &placement.agent.hostname, defaults);
         self.context.config.user.apply(&mut spec);
+        self.context.volumes.resolve(&mut spec);
         Some(spec.into_task(task_id, placement))
     }
 

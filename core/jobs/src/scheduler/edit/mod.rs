@@ -37,6 +37,7 @@ pub(super) struct EditContext<'a> {
     /// How many results the job keeps.
     pub(super) history: usize,
     pub(super) why_no_offer: &'a dyn Fn() -> String,
+    pub(super) volumes: &'a tepui_workload::KnownVolumes,
 }
 
 /// Mutable access to one job during a step.

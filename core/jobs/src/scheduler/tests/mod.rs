@@ -3,6 +3,7 @@
 mod drains;
 mod due_times;
 mod failures;
+mod mounts;
 mod network;
 mod parents;
 mod placement;

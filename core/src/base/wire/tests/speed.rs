@@ -68,6 +68,7 @@ fn task(number: usize) -> Arc<TaskInfo> {
         .into(),
         kill_grace: Some(Duration::from_secs(3)),
         verbatim: Arc::from([7; 200]),
+        mounts: Vec::new(),
     })
 }
 
@@ -102,6 +103,7 @@ fn reregistration() -> ToMaster {
         operations: Vec::new(),
         work_dir: None,
         version: wire::VERSION,
+        is_tearing_down: false,
     }))
 }
 

@@ -41,6 +41,10 @@ pub struct Agent {
     pub full: bool,
     /// Whether the agent has reported, since the last request to drain it, that nothing runs on it.
     pub empty: bool,
+    /// Whether tasks of which the leader has no record may mount named volumes on the agent, such
+    /// as those of a framework that was just torn down.
+    #[serde(default)]
+    pub has_unlisted_mounts: bool,
 }
 
 impl Agent {

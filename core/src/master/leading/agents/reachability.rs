@@ -85,6 +85,7 @@ impl Leading {
         }
         self.limit_waiting(index, out);
         self.send_ping(index, out);
+        self.ask_about_unlisted_mounts(index, out);
     }
 
     /// Marks the queued agents as unreachable, as fast as the rate limit allows.

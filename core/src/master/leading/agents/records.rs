@@ -203,6 +203,11 @@ impl Agents {
         }
     }
 
+    /// Whether a registered agent runs a release before 0.4.0.
+    pub fn is_outdated(&self, id: &AgentId) -> bool {
+        self.outdated.contains(id)
+    }
+
     /// The highest wire version that all registered agents may have. Those before 0.4.0 report
     /// none, and count as agents of 0.3.0.
     pub fn oldest_version(&self) -> u16 {
@@ -239,6 +244,7 @@ impl Agents {
             drain_started_at: None,
             full: false,
             empty: false,
+            has_unlisted_mounts: false,
         });
         let before = self.by_id.insert(id, index);
         assert!(before.is_none(), "an agent is inserted only once");
@@ -381,6 +387,10 @@ impl Agents {
 
     pub fn set_empty(&mut self, index: AgentIndex, empty: bool) {
         self.arena[index].empty = empty;
+    }
+
+    pub fn set_unlisted_mounts(&mut self, index: AgentIndex, may_have: bool) {
+        self.arena[index].has_unlisted_mounts = may_have;
     }
 
     /// Notes when this leader started to drain the agent.

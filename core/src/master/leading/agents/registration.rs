@@ -398,5 +398,6 @@ fn first_report(
         operations: Vec::new(),
         work_dir,
         version: attempt.version,
+        is_tearing_down: false,
     }
 }

@@ -66,6 +66,7 @@ impl Leading {
         self.on_revocable(index, &lent(report), out);
         let mut outcome = self.merge(index, report, was_marked, out);
         self.on_revocable(index, &Resources::EMPTY, out);
+        self.note_unlisted_mounts(index, report);
         if self.is_overbooked(index) {
             self.allocation.set_agent_active(index, false);
         }

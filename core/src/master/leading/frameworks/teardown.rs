@@ -37,6 +37,14 @@ impl Leading {
         let tasks: Vec<_> = self.tasks.of_framework(index).collect();
         let message = alloc::format!("Framework {framework_id} removed");
         for task in tasks {
+            let record = &self.tasks[task];
+            if let Some(agent) = record.agent
+                && !record.info.mounts.is_empty()
+                && !record.state.is_terminal()
+            {
+                // The task runs until its agent has stopped it.
+                self.agents.set_unlisted_mounts(agent, true);
+            }
             if self.tasks[task]
                 .state
                 .may_become_at_master(TaskState::Killed)

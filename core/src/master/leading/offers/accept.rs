@@ -220,6 +220,15 @@ impl Leading {
                 self.refuse_task(pool.framework, &task, Reason::TaskUnauthorized, why, out);
                 continue;
             }
+            // A dropped launch with the id of a running task would look like that task's end.
+            if !task.mounts.is_empty()
+                && self.check_id(pool.framework, &task.task_id).is_ok()
+                && let Err(rejection) =
+                    self.check_mounts(pool.framework, pool.agent, &task, false, out)
+            {
+                self.send_unlaunched_status(pool.framework, &task, &rejection, out);
+                continue;
+            }
             let Some(task) = self.launch_task(pool, task, &mut precedent, out) else {
                 continue;
             };
@@ -311,14 +320,20 @@ impl Leading {
             }
             Err(why) => Err((Reason::TaskGroupUnauthorized, why)),
         };
+        let needs = needs.map_err(|(reason, message)| Rejection {
+            state: TaskState::Error,
+            reason,
+            message,
+        });
+        let needs = needs.and_then(|needs| {
+            for task in &tasks {
+                self.check_mounts(pool.framework, pool.agent, task, true, out)?;
+            }
+            Ok(needs)
+        });
         let needs = match needs {
             Ok(needs) => needs,
-            Err((reason, message)) => {
-                let rejection = Rejection {
-                    state: TaskState::Error,
-                    reason,
-                    message,
-                };
+            Err(rejection) => {
                 for task in &tasks {
                     self.send_unlaunched_status(pool.framework, task, &rejection, out);
                 }

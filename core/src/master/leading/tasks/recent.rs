@@ -93,6 +93,7 @@ mod tests {
             labels: Vec::new(),
             kill_grace: None,
             verbatim: Arc::default(),
+            mounts: Vec::new(),
         };
         let arrival = Arrival {
             info: Arc::new(info),

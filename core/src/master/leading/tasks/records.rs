@@ -68,6 +68,9 @@ pub struct Tasks {
     ended_max: usize,
     /// For each framework, how many tasks on unreachable agents are kept.
     out_of_sight_max: usize,
+    /// The tasks that mount named volumes.
+    #[serde(default)]
+    mounting: BTreeSet<TaskIndex>,
 }
 
 impl Tasks {
@@ -85,6 +88,7 @@ impl Tasks {
             pending_queries: BTreeMap::new(),
             ended_max: config.max_completed_tasks_per_framework,
             out_of_sight_max: config.max_unreachable_tasks_per_framework,
+            mounting: BTreeSet::new(),
         }
     }
 
@@ -118,6 +122,11 @@ impl Tasks {
         let task = &self.arena[index];
         let groups = &self.of_framework[task.framework].groups;
         groups.get(group_of(&task.info)?)
+    }
+
+    /// The tasks that mount named volumes.
+    pub fn mounting(&self) -> impl Iterator<Item = &Task> {
+        self.mounting.iter().map(|index| &self.arena[*index])
     }
 
     /// The tasks on an agent that is registered.
@@ -173,6 +182,9 @@ impl Tasks {
         if let Some(name) = group_of(&self.arena[index].info) {
             let groups = &mut self.of_framework.row(framework).groups;
             groups.entry(String::from(name)).or_default().insert(index);
+        }
+        if !self.arena[index].info.mounts.is_empty() {
+            self.mounting.insert(index);
         }
         self.on_agent.row(agent).insert(index);
         index
@@ -406,6 +418,7 @@ impl Tasks {
         let task = task.expect("a detached task is still there");
         assert!(task.agent.is_none(), "a task is taken from its agent first");
         self.tally[task.state as usize] -= 1;
+        self.mounting.remove(&index);
         let own = self.of_framework.row(task.framework);
         own.by_id.remove(&task.info.task_id);
         if let Some(name) = group_of(&task.info)

@@ -17,6 +17,7 @@ mod launches;
 mod limits;
 mod lost_ends;
 mod maintenance;
+mod mounts;
 mod offers;
 mod operations;
 mod operator;

@@ -447,6 +447,7 @@ fn an_agent_without_an_id_cannot_return_nor_one_with_an_id_register() {
         operations: Vec::new(),
         work_dir: None,
         version: crate::wire::VERSION,
+        is_tearing_down: false,
     };
     harness.agent(1, ToMaster::Reregister(Arc::new(report)));
     harness.agent(

@@ -128,7 +128,7 @@ impl Bench {
         });
     }
 
-    fn send(&mut self, message: ToMaster) {
+    pub fn send(&mut self, message: ToMaster) {
         if let Some(peer) = self.instance {
             let message = scheduler::ToMaster {
                 id: CallId(1),

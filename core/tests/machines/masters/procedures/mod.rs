@@ -2,4 +2,5 @@
 
 mod bench;
 mod drains;
+mod mounts;
 mod others;

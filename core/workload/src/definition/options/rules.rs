@@ -272,7 +272,7 @@ impl Rules {
 }
 
 /// Whether `path` is absolute, is not the root, and has no part that is empty, `.` or `..`.
-fn is_plain_path(path: &str) -> bool {
+pub(in crate::definition) fn is_plain_path(path: &str) -> bool {
     let Some(parts) = path.strip_prefix('/') else {
         return false;
     };

@@ -68,6 +68,7 @@ mod tests {
                 labels: Vec::new(),
                 kill_grace: None,
                 verbatim: vec![0; bytes].into(),
+                mounts: Vec::new(),
             })
         };
         let mut tasks = [task(10), task(1_000)];

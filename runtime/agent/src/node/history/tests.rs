@@ -35,6 +35,7 @@ fn running() -> Vec<Write> {
         labels: Vec::new(),
         kill_grace: None,
         verbatim: Arc::default(),
+        mounts: Vec::new(),
     };
     let update_id = UpdateId([1; 16]);
     let status = TaskStatus {

@@ -120,11 +120,21 @@ async fn submit(api: &Api, body: Bytes, is_dry_run: bool) -> Result<Response, Re
         api.caller.audit_only_refusals();
     }
     checked?;
+    api.check_mounts(&posted.job).await?;
     changes::check_newest_settings(api, [&*posted.job])?;
     let submission = posted.submission(owner(&api.caller, &posted)?, defaults.release);
     submission.validate()?;
     warn_of_missing_secrets(api, &submission, &hints).await?;
     if is_dry_run {
+        let names = submission.volume_names();
+        let check = move |jobs: &Jobs, _| jobs.volumes().check(&names);
+        if !posted.job.mounts().is_empty()
+            && let Err(why) = api.instance.read(check).await?
+        {
+            let field = String::from("volume");
+            let why = why.to_string();
+            return Err(Error::Invalid { field, why }.into());
+        }
         let needs = &submission.template.needs;
         return Ok(report(&Checked {
             members: submission.indices().len(),

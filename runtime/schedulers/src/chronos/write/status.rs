@@ -140,6 +140,7 @@ fn wait(waiting: &Waiting) -> api::Waiting {
         Waiting::Parents(_) => "parents",
         Waiting::Master => "master",
         Waiting::Secret(_) => "secret",
+        Waiting::Volume(_) => "volume",
         Waiting::Offer(_) => "offer",
         Waiting::Retry { .. } => "retry",
         Waiting::EarlierRun(_) => "earlierRun",

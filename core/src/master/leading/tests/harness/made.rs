@@ -94,6 +94,7 @@ pub(in super::super) fn task(id: &str, agent: &AgentId) -> TaskInfo {
         labels: Vec::new(),
         kill_grace: None,
         verbatim: Arc::default(),
+        mounts: Vec::new(),
     }
 }
 
@@ -142,6 +143,7 @@ pub(in super::super) fn reregistration(
         operations: Vec::new(),
         work_dir: None,
         version: crate::wire::VERSION,
+        is_tearing_down: false,
     }
 }
 

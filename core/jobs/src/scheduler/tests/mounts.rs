@@ -1,0 +1,193 @@
+//! Tests jobs and submissions that mount named volumes.
+
+use super::*;
+use tepui_core::message::directives::Directives;
+use tepui_core::model::{NamedVolume, VolumeDirectory};
+use tepui_core::wire;
+use tepui_queue::{Submission, Wait};
+use tepui_workload::{Constraint, Container, ContainerKind, Defaults, Mount};
+
+const DATA: &str = "/shop/data";
+const AGENTS: [&str; 3] = ["cpus:4;mem:4000;disk:4000"; 3];
+
+fn mounting(volumes: &[&str]) -> Job {
+    let mount = |volume: &&str| Mount {
+        volume: volume.to_string(),
+        container_path: format!("/mnt/{}", volume.trim_start_matches('/')),
+        ..Mount::default()
+    };
+    let mut job = manual("a");
+    job.retries = 0;
+    job.container = Some(Container {
+        kind: ContainerKind::Mesos,
+        mounts: volumes.iter().map(mount).collect(),
+        ..Container::default()
+    });
+    job
+}
+
+fn row(name: &str, agent: usize, is_open: bool) -> NamedVolume {
+    NamedVolume {
+        name: name.into(),
+        agent_id: AgentId::new(&format!("S{agent}")).unwrap(),
+        role: Role::new("apps").unwrap(),
+        persistence_id: format!("on-{agent}"),
+        is_open,
+        is_unsized: false,
+    }
+}
+
+fn publish(bench: &mut Bench, volumes: Vec<NamedVolume>) {
+    let directory = VolumeDirectory {
+        volumes,
+        unplaced: vec!["/shop/new".into()],
+        ..VolumeDirectory::default()
+    };
+    let directives = Directives {
+        volumes: Some(Arc::new(directory)),
+        ..Directives::default()
+    };
+    bench.step(|jobs, now, step| jobs.on_directives(now, &directives, step));
+}
+
+fn submission(job: &Job) -> Submission {
+    Submission::new("a", "ann", job.template(Defaults::NEWEST))
+}
+
+fn submit(submission: Submission) -> Request {
+    Request::Queue(tepui_queue::Request::Submit(Arc::new(submission)))
+}
+
+/// A scheduler with one waiting run or member, whose volume is open on agent 1.
+fn with_waiting_work(is_queued: bool) -> Bench {
+    let mut bench = Bench::new();
+    publish(&mut bench, vec![row(DATA, 1, true)]);
+    let job = mounting(&[DATA]);
+    if is_queued {
+        bench.request(submit(submission(&job))).unwrap();
+    } else {
+        bench.post(job);
+        bench.run_now("a");
+    }
+    bench
+}
+
+fn why(bench: &Bench, is_queued: bool) -> String {
+    if is_queued {
+        bench.jobs.why_submission_waits(1).unwrap().to_string()
+    } else {
+        bench.jobs.why_waiting("a")[0].to_string()
+    }
+}
+
+#[track_caller]
+fn assert_starts_on(bench: &mut Bench, agent: usize) -> TaskId {
+    assert_eq!(bench.offer_agents(&AGENTS).len(), 1);
+    let task = bench.launched.last().unwrap();
+    let volume = row(DATA, agent, true);
+    assert_eq!(task.agent_id, volume.agent_id);
+    assert!(matches!(&task.mounts[..], [only] if only.is_of(&volume)));
+    task.task_id.clone()
+}
+
+#[test]
+fn work_waits_for_its_volumes_host_and_follows_a_move() {
+    for is_queued in [false, true] {
+        let mut bench = with_waiting_work(is_queued);
+        let full = [AGENTS[0], "cpus:0.01;mem:1", AGENTS[0]];
+        assert_eq!(bench.offer_agents(&full), []);
+        let text = why(&bench, is_queued);
+        assert!(text.contains("only on host1"), "{text}");
+
+        publish(&mut bench, vec![row(DATA, 1, false)]);
+        assert_eq!(bench.offer_agents(&AGENTS), []);
+        assert!(why(&bench, is_queued).contains("/shop/data is closed"));
+        publish(&mut bench, Vec::new());
+        assert!(why(&bench, is_queued).contains("/shop/data does not exist"));
+        publish(&mut bench, vec![row(DATA, 2, true)]);
+        assert_starts_on(&mut bench, 2);
+    }
+}
+
+#[test]
+fn a_launch_that_the_master_refuses_uses_no_retry() {
+    for is_queued in [false, true] {
+        let mut bench = with_waiting_work(is_queued);
+        let task_id = assert_starts_on(&mut bench, 1);
+        let status = Arc::new(TaskStatus {
+            source: Source::Master,
+            reason: Some(Reason::ResourcesUnknown),
+            ..bench.task_status(&task_id, TaskState::Dropped)
+        });
+        bench.event(&Event::Update { status });
+        publish(&mut bench, vec![row(DATA, 0, true)]);
+        assert_starts_on(&mut bench, 0);
+    }
+}
+
+#[test]
+fn a_new_leader_waits_for_the_directory() {
+    for is_queued in [false, true] {
+        let mut bench = with_waiting_work(is_queued);
+        bench.fail_over(1);
+        assert_eq!(bench.offer_agents(&AGENTS), []);
+        if is_queued {
+            let wait = bench.jobs.why_submission_waits(1);
+            assert!(matches!(wait, Some(Wait::Volume(_))));
+        }
+        publish(&mut bench, vec![row(DATA, 1, true)]);
+        assert_starts_on(&mut bench, 1);
+    }
+}
+
+#[test]
+fn work_that_cannot_mount_its_volumes_is_refused() {
+    let mut bench = Bench::new();
+    publish(
+        &mut bench,
+        vec![row(DATA, 1, true), row("/shop/logs", 2, true)],
+    );
+    let cases: [(&[&str], &str); 4] = [
+        (&["/shop/other"], "deploy that group first"),
+        (&[DATA, "/shop/logs"], "on different hosts"),
+        (&["data"], "not the full name"),
+        (&[DATA, DATA], "of another mount"),
+    ];
+    for (volumes, wanted) in cases {
+        let job = mounting(volumes);
+        for request in [submit(submission(&job)), Request::post(job)] {
+            let error = bench.request(request).unwrap_err().to_string();
+            assert!(error.contains(wanted), "{error}");
+        }
+    }
+    let mut gang = submission(&mounting(&[DATA]));
+    gang.hosts = 2;
+    let error = bench.request(submit(gang)).unwrap_err().to_string();
+    assert!(error.contains("several hosts"), "{error}");
+
+    bench.post(mounting(&["/shop/new"]));
+    bench.run_now("a");
+    assert!(why(&bench, false).contains("has no host yet"));
+}
+
+#[test]
+fn a_release_that_skips_the_mounts_never_runs_the_job() {
+    let mut bench = with_waiting_work(false);
+    let mut stored: Job = wire::decode(&bench.entries["job/a"]).unwrap();
+    stored.container.as_mut().unwrap().mounts.clear();
+    assert_eq!(stored.constraints, [Constraint::needs_named_volumes()]);
+    assert_eq!(stored.validate(), Ok(()));
+    let rewritten = wire::encode(&stored).into();
+    bench.entries.insert("job/a".into(), rewritten);
+    bench.jobs = restore(&bench.config, bench.now, &bench.entries);
+    bench.subscribe("F");
+    assert_eq!(bench.offer_agents(&AGENTS), []);
+}
+
+#[test]
+fn a_submission_is_stored_with_the_same_constraint() {
+    let bench = with_waiting_work(true);
+    let guard = Constraint::needs_named_volumes().value.unwrap();
+    let mut pieces = bench.entries["queue/submission/1"].windows(guard.len());
+    assert!(pieces.any(|piece| piece == guard.as_bytes()));
+}
