@@ -1,6 +1,7 @@
 //! The settings of the scheduler.
 
-use crate::PortList;
+use crate::{PathId, PortList};
+use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
@@ -64,6 +65,41 @@ pub struct Config {
     /// decides: 0.3 allows all ports, and 0.4 all but the system ports and Tepui's own.
     #[serde(default)]
     pub publishable_ports: Option<PortList>,
+    /// How much space the named volumes of groups may have.
+    #[serde(default)]
+    pub volume_limits: VolumeLimits,
+}
+
+/// Limits on the total size of a group's named volumes, in MiB.
+///
+/// A total includes subgroups and unused volumes, but not the copies that moves and restores leave.
+/// It counts sizes, not data. So a volume under a limit needs a size, unless it had none before the
+/// limit was set: it then counts as the space that it has reserved.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeLimits {
+    /// The limit of each top-level group that `groups` does not list. Unless `groups` lists the
+    /// root, it also applies to the volumes that are directly in the root.
+    pub each_mib: Option<u64>,
+    /// The limits of particular groups, at any depth.
+    pub groups: BTreeMap<PathId, u64>,
+}
+
+impl VolumeLimits {
+    /// The limits that count a named volume, each with its group.
+    pub(crate) fn of_volume(&self, id: &PathId) -> Vec<(PathId, u64)> {
+        let mut limits = Vec::new();
+        let mut top = PathId::root();
+        for group in core::iter::successors(id.group(), PathId::parent) {
+            limits.extend(self.groups.get(&group).map(|most| (group.clone(), *most)));
+            if !group.is_root() {
+                top = group;
+            }
+        }
+        if !self.groups.contains_key(&top) {
+            limits.extend(self.each_mib.map(|most| (top, most)));
+        }
+        limits
+    }
 }
 
 /// Which apps that are waiting for disk space may have unattached volumes deleted for them before
@@ -102,6 +138,7 @@ impl Default for Config {
             reclaim: Reclaim::default(),
             defaults: Defaults::default(),
             publishable_ports: None,
+            volume_limits: VolumeLimits::default(),
         }
     }
 }

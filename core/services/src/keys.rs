@@ -1,6 +1,10 @@
 //! The keys under which the app scheduler stores its entries. Each key consists of a prefix and an
 //! id.
+//!
+//! The definitions and records of named volumes have a further prefix, which hides them from
+//! release 0.3.0. It would otherwise take them for apps, and delete their data with their group.
 
+use crate::definition::PathId;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -90,9 +94,23 @@ pub const TASK: &str = "task:";
 /// because a rolling update is replacing that task.
 pub const VACANCY: &str = "vacancy:";
 
+/// Release 0.3.0 takes keys with this prefix for steps of deployments that do not exist.
+const NAMED_VOLUME: &str = "step:volume:";
+
 /// Builds the storage key of an entry by appending `id` to `prefix`.
 pub fn key(prefix: &str, id: impl Display) -> String {
-    format!("{prefix}{id}")
+    let key = format!("{prefix}{id}");
+    let can_be_hidden = matches!(prefix, APP | DEFINITION | SERVICE | RESERVATION | KEPT);
+    if can_be_hidden && PathId::is_about_named_volume(&key[prefix.len()..]) {
+        format!("{NAMED_VOLUME}{key}")
+    } else {
+        key
+    }
+}
+
+/// A stored key without the prefix that hides the entries of named volumes.
+pub fn unhidden(key: &str) -> &str {
+    key.strip_prefix(NAMED_VOLUME).unwrap_or(key)
 }
 
 /// Returns the entries whose keys start with `prefix`, with that prefix removed from each key.
@@ -100,6 +118,9 @@ pub fn with_prefix<'a>(
     entries: &'a Entries,
     prefix: &'a str,
 ) -> impl Iterator<Item = (&'a str, &'a Arc<[u8]>)> {
-    let from = entries.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
-    from.map_while(move |(key, value)| Some((key.strip_prefix(prefix)?, value)))
+    let prefixes = [String::from(prefix), format!("{NAMED_VOLUME}{prefix}")];
+    prefixes.into_iter().flat_map(|prefix| {
+        let from = entries.range::<str, _>((Bound::Included(prefix.as_str()), Bound::Unbounded));
+        from.map_while(move |(key, value)| Some((key.strip_prefix(prefix.as_str())?, value)))
+    })
 }

@@ -23,6 +23,9 @@
 //! A pod is an [`App`] with a [`Pod`], and each of its instances is one [`Task`]. Its containers
 //! are separate Mesos tasks only in launches, statuses and kills.
 //!
+//! A named volume ([`GroupVolume`]) is stored as an [`App`] that never has a task. It belongs to a
+//! group, and tasks mount it by reference. `scheduler/named` hosts it.
+//!
 //! # Where it differs from Marathon
 //!
 //! - Labels, dependencies, readiness checks, the upgrade strategy and the settings for backoff and
@@ -61,7 +64,7 @@ pub use agent_jobs::{
     JobEffect,
 };
 pub use api::*;
-pub use config::{Config, Reclaim};
+pub use config::{Config, Reclaim, VolumeLimits};
 pub use definition::*;
 pub use routing::{InvalidPortList, PortList};
 pub use scheduler::Services;

@@ -126,6 +126,11 @@ impl UpgradeLimits {
             capacity: app.upgrade.capacity(wanted),
             allows_one_more: false,
         };
+        if app.stops_first_for_mounts() {
+            limits.capacity = wanted;
+            limits.min_healthy = limits.min_healthy.min(wanted.saturating_sub(1));
+            return limits;
+        }
         // With equal limits, no task could be either killed or launched.
         if limits.min_healthy == limits.capacity {
             if app.is_resident() || app.naming.has_identity {

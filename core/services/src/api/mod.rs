@@ -6,6 +6,7 @@ mod backup;
 mod deployment;
 mod error;
 mod hint;
+mod named;
 mod output;
 mod pod;
 mod probe;
@@ -25,15 +26,19 @@ pub use backup::{
 pub use deployment::{Action, ActionKind, AppDifference, Deployment, DeploymentId, DeploymentView};
 pub use error::{Error, Problem};
 pub use hint::{Hint, OtherApp};
+pub use named::{
+    DataChanges, DataFate, EmptyVolume, LeftVolume, LikelyRename, NamedSet, NamedVolumeView,
+    VolumeDifference,
+};
 pub use output::{Event, Output};
 pub use pod::ContainerStatus;
 pub use probe::{
     CheckId, Probe, ProbeId, ProbeOutcome, ProbeProtocol, ProbeResult, ReadinessResult, Response,
 };
 pub use procedure::{
-    AgentReport, PlanWarning, PlannedCopy, Presence, ProcedureOrder, ProcedureRequest,
-    RefusalReason, ReplacedVolume, RestoreSource, UPLOAD_LEASE, UnusedResources, VolumePlan,
-    VolumeProcedure, VolumeWork,
+    AgentReport, ConvertedVolume, PlanWarning, PlannedCopy, Presence, ProcedureOrder,
+    ProcedureRequest, RefusalReason, ReplacedVolume, RestoreSource, UPLOAD_LEASE, UnusedResources,
+    VolumePlan, VolumeProcedure, VolumeWork,
 };
 pub use request::{
     Affected, Answer, AppChange, Change, Changed, GroupUpdate, Mode, Reply, Request, Selection,
@@ -43,7 +48,7 @@ pub use routing::{
     RoutingAlert, RoutingAlertKind, RoutingRequest, ServedCertificate, Validity,
 };
 pub use task::{Health, KillCause, Task, Tasks};
-pub use transfer::{Transfer, TransferStep, VolumeSet};
+pub use transfer::{ExchangedVolume, Transfer, TransferStep, VolumeSet};
 pub use views::{
     AppHistory, AppView, Counts, Failure, ForcedStop, Notices, QueueEntry, Statistics,
 };

@@ -1,8 +1,8 @@
 //! The requests that the scheduler accepts, and its replies.
 
-use super::Hint;
 use super::{Control, Deployment, DeploymentId, Error, ProbeResult, Problem, Task, Traffic};
-use crate::definition::{App, Definition, PathId, Ratio, Version};
+use super::{DataChanges, Hint, VolumeDifference};
+use crate::definition::{App, Definition, GroupVolume, PathId, Ratio, Version};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -90,9 +90,11 @@ pub enum Request {
     Move(Vec<(TaskId, Option<AgentId>)>),
     /// Creates empty volumes for one instance of an app. The answer is [`Reply::Spare`].
     Spare(PathId, AgentId),
-    /// Destroys the volumes with this key, unless a task of their app uses them.
+    /// Destroys the volumes with this key, unless a task uses them, or they are a named volume
+    /// that an app's definition mounts.
     Wipe(Arc<str>),
-    /// Destroys the kept volumes of the apps that the change with this version removed.
+    /// Destroys the kept volumes of the apps that the change with this version removed. Named
+    /// volumes stay.
     WipeRemoved(Version),
     /// Lets an app continue without the volumes with this key. The volumes remain until they are
     /// wiped. Only allowed if the volumes are unknown or lost, or belong to an instance that is not
@@ -116,6 +118,20 @@ pub enum Request {
     ChangedSecrets(SecretVersions),
     /// A request about the procedures that move and restore volumes.
     Procedures(super::ProcedureRequest),
+    /// Like [`Request::Guarded`], with the order that some volumes may start empty although the
+    /// change leaves data behind. See [`DataChanges::unconfirmed`].
+    StartingEmpty {
+        /// The change that the caller requests.
+        change: Change,
+        /// Whether to cancel running deployments that lock the apps affected by the change.
+        force: bool,
+        /// Whether to only validate and plan the change.
+        dry_run: bool,
+        /// The caller's permissions; [`Rights::all`] if they are not limited.
+        rights: Arc<Rights>,
+        /// The ids of named volumes, or of apps for their own volumes.
+        volumes: BTreeSet<PathId>,
+    },
 }
 
 /// A change to the desired state. It is applied atomically.
@@ -205,6 +221,10 @@ pub struct GroupUpdate {
     pub pods: Option<Vec<App>>,
     /// See [`crate::Group::enforce_role`]. Apps that exist keep their role.
     pub enforce_role: Option<bool>,
+    /// The complete list of the group's own named volumes. Unlisted ones become unused, and keep
+    /// their data.
+    #[serde(default)]
+    pub volumes: Option<Vec<GroupVolume>>,
 }
 
 /// Tasks to kill.
@@ -259,6 +279,10 @@ pub struct Changed {
     pub is_paused: bool,
     /// Whether the request matched what was already stored.
     pub is_unchanged: bool,
+    /// The named volumes that differ, ordered by id. They are not part of the deployment.
+    pub volumes: Vec<VolumeDifference>,
+    /// The data that the change leaves behind, and the volumes that start empty.
+    pub data: DataChanges,
 }
 
 /// Something that a [`Change`] would affect. The caller must have the permission for it.
@@ -278,9 +302,12 @@ pub enum Affected {
         /// the same cases as `outlines`.
         certificates: Vec<String>,
     },
+    /// The change defines, changes, removes or mounts the named volume with this full name. That
+    /// needs [`Rights::may_mount`].
+    Volume(String),
     /// The change can lead to the deletion of an app's data.
     Data {
-        /// The id of the app.
+        /// The id of the app or of the named volume.
         id: PathId,
         /// What the change would do, in words that "of APP" completes.
         effect: &'static str,

@@ -16,7 +16,8 @@ use tepui_workload::{Agent, OfferedVolume};
 pub enum VolumeState {
     /// The volumes belong to an app.
     Attached,
-    /// The app that owned the volumes was removed, but the volumes have not been deleted.
+    /// The app that owned the volumes was removed, but the volumes have not been deleted. A named
+    /// volume in this state is *unused*: it has left its group's definition.
     Kept,
     /// The app no longer uses these volumes, because other volumes were attached in their place.
     Replaced,
@@ -29,7 +30,8 @@ pub enum VolumeState {
 pub struct VolumeView {
     /// The key of the reservation. The volume with the index `N` has the persistence id `KEY.N`.
     pub key: Arc<str>,
-    /// The version of the app that defines the volumes' paths and sizes.
+    /// The version of the app that defines the volumes' paths and sizes. Its id shows whether this
+    /// is a [named volume](PathId::is_named_volume).
     pub definition: Arc<Definition>,
     /// The actual sizes of the volumes, in MiB. Empty until a task has used them.
     pub sizes: Vec<Scalar>,
@@ -43,7 +45,7 @@ pub struct VolumeView {
     /// created.
     pub agent: Option<Arc<Agent>>,
     /// The task that uses the volumes. If the volumes were already detached, this may be a task
-    /// that is still stopping.
+    /// that is still stopping. For a named volume, it is one of the tasks that mount it.
     pub task_id: Option<TaskId>,
     /// For unattached volumes, the start and the end of the period for which they are retained;
     /// `None` for attached volumes.
@@ -172,7 +174,7 @@ impl fmt::Display for DeletionCause {
 /// Something about an app's data that an operator must decide or repair.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataWarning {
-    /// The id of the app that the warning is about. An app with this id does not necessarily exist.
+    /// The id of the app or named volume that the warning is about. It does not necessarily exist.
     pub app: PathId,
     /// Whether an instance is down because of the problem.
     pub is_critical: bool,

@@ -5,13 +5,13 @@ use crate::definition::{Definition, PathId, Version};
 use crate::keys::{self, DEFINITION};
 use crate::{Writes, corrupt};
 use alloc::collections::BTreeMap;
-use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tepui_core::scheduler::replicated::Entries;
 use tepui_core::time::Wall;
-use tepui_core::wire::{self, DecodeError};
+use tepui_core::wire::DecodeError;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Archive {
@@ -38,7 +38,7 @@ enum Value {
 impl Serialize for Value {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let definition = match self {
-            Value::Encoded(bytes) => wire::decode(bytes).ok(),
+            Value::Encoded(bytes) => Definition::of_entry(bytes).ok(),
             Value::Decoded(definition) => Some(Arc::clone(definition)),
         };
         definition.serialize(serializer)
@@ -57,7 +57,7 @@ impl<'de> Deserialize<'de> for Value {
 impl Archive {
     /// The storage key of the given version of an app's definition.
     pub fn key(id: &PathId, version: Version) -> String {
-        format!("{DEFINITION}{id}@{}", version.0.0)
+        keys::key(DEFINITION, format_args!("{id}@{}", version.0.0))
     }
 
     /// Loads all stored definitions with a reference count of zero. The caller restores the
@@ -96,7 +96,7 @@ impl Archive {
     pub fn insert(&mut self, definition: &Arc<Definition>, writes: &mut Writes) {
         let id = &definition.app.id;
         let version = definition.version;
-        let encoded = wire::encode(definition);
+        let encoded = definition.to_entry();
         let bytes = encoded.len();
         self.bytes += bytes;
         writes.put(Archive::key(id, version), encoded);
@@ -113,7 +113,7 @@ impl Archive {
     /// form, it is decoded, but the result is not cached.
     pub fn get(&self, id: &PathId, version: Version) -> Option<Arc<Definition>> {
         match &self.apps.get(id)?.get(&version)?.value {
-            Value::Encoded(bytes) => wire::decode(bytes).ok(),
+            Value::Encoded(bytes) => Definition::of_entry(bytes).ok(),
             Value::Decoded(definition) => Some(Arc::clone(definition)),
         }
     }
@@ -131,7 +131,7 @@ impl Archive {
             .stored(id, version)
             .ok_or_else(|| corrupt(&Archive::key(id, version)))?;
         let definition = match &stored.value {
-            Value::Encoded(bytes) => wire::decode(bytes)?,
+            Value::Encoded(bytes) => Definition::of_entry(bytes)?,
             Value::Decoded(definition) => return Ok(Arc::clone(definition)),
         };
         stored.value = Value::Decoded(Arc::clone(&definition));
@@ -164,6 +164,20 @@ impl Archive {
         }
         if versions.is_empty() {
             self.apps.remove(id);
+        }
+    }
+
+    /// Deletes the definitions of named volumes whose last references release 0.3.0 has dropped.
+    pub fn drop_unreferenced_volumes(&mut self, writes: &mut Writes) {
+        let mut unreferenced = Vec::new();
+        for ((id, version), count) in self.references() {
+            if count == 0 && id.is_named_volume() {
+                unreferenced.push((id.clone(), version));
+            }
+        }
+        for (id, version) in &unreferenced {
+            self.retain(id, *version);
+            self.release(id, *version, writes);
         }
     }
 

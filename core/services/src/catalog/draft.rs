@@ -18,10 +18,12 @@ const PROBLEMS_MAX: usize = 1_000;
 /// leader.
 const PATTERN_BYTES_MAX: usize = 24 << 20;
 /// The `place` of an app or group whose problems are reported without a prefix in their JSON paths.
-const NO_PATH_PREFIX: &str = "";
+pub(super) const NO_PATH_PREFIX: &str = "";
 
 /// Returns the largest actual size of an app's volume with this index, if that is known.
 type Granted<'a> = &'a dyn Fn(&PathId, usize) -> Option<Scalar>;
+/// Returns the last definition of a named volume that is unused.
+type Unused<'a> = &'a dyn Fn(&PathId) -> Option<Arc<Definition>>;
 
 /// Changes on top of the catalog. `None` removes an app or a group.
 pub struct Draft<'a> {
@@ -29,6 +31,8 @@ pub struct Draft<'a> {
     pub(super) config: &'a Config,
     pub(super) version: Version,
     pub(super) apps: BTreeMap<PathId, Option<Wanted>>,
+    /// The named volumes, in their stored form.
+    pub(super) volumes: BTreeMap<PathId, Option<Wanted>>,
     /// The dependencies of each group that this draft changes. `None` removes the group.
     pub(super) groups: BTreeMap<PathId, Option<Vec<PathId>>>,
     /// The `enforceRole` values that the request sets for groups.
@@ -38,7 +42,10 @@ pub struct Draft<'a> {
     /// Whether apps revert to earlier versions, which keep their roles regardless of what their
     /// groups enforce.
     pub(super) keeps_roles: bool,
-    granted: Granted<'a>,
+    /// Whether the named volumes revert to earlier versions, which may have smaller sizes.
+    pub(super) is_revert: bool,
+    pub(super) granted: Granted<'a>,
+    pub(super) unused: Unused<'a>,
     pattern_bytes: usize,
     /// For each app that reverts to an earlier version, the service ports that were assigned to
     /// that version. See [`Wanted::reclaimed`].
@@ -64,18 +71,22 @@ impl<'a> Draft<'a> {
         config: &'a Config,
         version: Version,
         granted: Granted<'a>,
+        unused: Unused<'a>,
     ) -> Draft<'a> {
         Draft {
             catalog,
             config,
             version,
             apps: BTreeMap::new(),
+            volumes: BTreeMap::new(),
             groups: BTreeMap::new(),
             enforced: BTreeMap::new(),
             problems: Vec::new(),
             hints: Vec::new(),
             keeps_roles: false,
+            is_revert: false,
             granted,
+            unused,
             pattern_bytes: 0,
             reclaimed: BTreeMap::new(),
         }
@@ -103,6 +114,7 @@ impl<'a> Draft<'a> {
             apps: Some(apps),
             pods: Some(pods),
             enforce_role: None,
+            volumes: Some(group.volumes.clone()),
             groups: Some(
                 group
                     .groups
@@ -115,7 +127,9 @@ impl<'a> Draft<'a> {
     }
 
     fn existing(&self, id: &PathId) -> Result<&'a Arc<Definition>, Error> {
-        self.catalog.app(id).ok_or_else(|| Error::NoApp(id.clone()))
+        let listed = self.catalog.apps.get(id);
+        let definition = listed.map(|listed| &listed.definition);
+        definition.ok_or_else(|| Error::NoApp(id.clone()))
     }
 
     pub(super) fn report(&mut self, problem: Problem, place: &str) {
@@ -250,10 +264,17 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    /// Recreates a removed app from its `earlier` definition. Does nothing if the id is in use.
+    /// Recreates a removed app or named volume from its `earlier` definition. Does nothing if the
+    /// id is in use.
     pub fn revive(&mut self, earlier: &Definition) {
         self.keeps_roles = true;
-        if self.catalog.app(&earlier.app.id).is_none() {
+        self.is_revert = true;
+        if self.catalog.app(&earlier.app.id).is_some() {
+            return;
+        }
+        if earlier.app.id.is_named_volume() {
+            self.put_volume(App::clone(&earlier.app), NO_PATH_PREFIX);
+        } else {
             let app = self.prepare_revert(earlier);
             self.put(app, None, NO_PATH_PREFIX);
         }
@@ -311,6 +332,9 @@ impl<'a> Draft<'a> {
         for (app, _) in id.within(&self.catalog.apps) {
             self.apps.entry(app.clone()).or_insert(None);
         }
+        for (volume, _) in id.within(&self.catalog.volumes) {
+            self.volumes.entry(volume.clone()).or_insert(None);
+        }
         for (group, _) in id.within(&self.catalog.groups) {
             // The root group cannot be removed, so it only loses its dependencies.
             let emptied = if group.is_root() {
@@ -329,7 +353,7 @@ impl<'a> Draft<'a> {
         let id = &group.id;
         // The root group always exists, but may be "created" while it is the catalog's only entry.
         let has_only_root = self.catalog.apps.len() + self.catalog.groups.len() == 1;
-        let is_new_root = id.is_root() && has_only_root;
+        let is_new_root = id.is_root() && has_only_root && self.catalog.volumes.is_empty();
         match mode {
             Mode::Create if self.catalog.has_group(id) && !is_new_root => {
                 return Err(Error::GroupExists(id.clone()));
@@ -377,6 +401,7 @@ impl<'a> Draft<'a> {
             self.report(Problem::new("/id", message), place);
         }
         self.set_enforcement(group, place);
+        self.put_volumes(group, place);
         for (key, list) in [("apps", &group.apps), ("pods", &group.pods)] {
             for (index, app) in list.iter().flatten().enumerate() {
                 let place = format!("{place}/{key}({index})");
@@ -432,6 +457,7 @@ impl<'a> Draft<'a> {
     /// Adds the changes that restore a group, with all its members, to an earlier version.
     pub fn revert_group(&mut self, id: &PathId, version: Version) -> Result<(), Error> {
         let earlier = self.catalog.group_at(id, version)?;
+        self.is_revert = true;
         let update = self.prepare_group_revert(&earlier);
         self.put_group(&update, NO_PATH_PREFIX);
         Ok(())
@@ -439,15 +465,18 @@ impl<'a> Draft<'a> {
 
     /// Adds the changes that roll a deployment back: each of `apps` returns to its `before`
     /// version, or is removed if it had none. `groups` and `enforced` contain the previous
-    /// dependencies and `enforceRole` values of the groups that the deployment changed.
+    /// dependencies and `enforceRole` values of the groups that the deployment changed, and
+    /// `volumes` the previous versions of its named volumes.
     pub fn undo(
         &mut self,
         apps: &[AppDifference],
+        volumes: &[(PathId, Option<Version>)],
         groups: &[(PathId, Option<Vec<PathId>>)],
         enforced: &[(PathId, bool)],
     ) {
         // The restored apps keep their earlier roles, regardless of what their groups enforce.
         self.keeps_roles = true;
+        self.is_revert = true;
         self.enforced.extend(enforced.iter().cloned());
         for difference in apps {
             if let Some(before) = &difference.before {
@@ -459,14 +488,17 @@ impl<'a> Draft<'a> {
                 self.apps.insert(difference.id.clone(), None);
             }
         }
+        self.undo_volumes(volumes);
         // Handle inner groups first. A group that the deployment created stays if later changes
         // have added members to it.
         for (id, before) in groups.iter().rev() {
             let mut apps = id.within(&self.catalog.apps);
+            let mut volumes = id.within(&self.catalog.volumes);
             let mut inner = id.within(&self.catalog.groups).skip(1);
             // In the draft's maps, the value `None` marks a removal. So `Some(None)` from `get`
             // means that the draft removes that member.
             let is_empty = apps.all(|(app, _)| matches!(self.apps.get(app), Some(None)))
+                && volumes.all(|(volume, _)| matches!(self.volumes.get(volume), Some(None)))
                 && inner.all(|(group, _)| matches!(self.groups.get(group), Some(None)));
             let dependencies = match before {
                 Some(dependencies) => Some(dependencies.clone()),

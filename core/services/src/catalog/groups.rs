@@ -3,7 +3,7 @@
 
 use super::Catalog;
 use crate::api::Error;
-use crate::definition::{Group, GroupInfo, PathId, Version};
+use crate::definition::{Group, GroupInfo, GroupVolume, PathId, Version};
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec;
@@ -50,7 +50,8 @@ impl Catalog {
     pub fn group_at(&self, id: &PathId, version: Version) -> Result<Group, Error> {
         let missing = || Error::NoGroupVersion(id.clone(), version);
         let mut infos: BTreeMap<&PathId, &GroupInfo> = id.within(&self.groups).collect();
-        let current = self.apps(id).map(|app| (&app.app.id, Arc::clone(app)));
+        let current = self.apps(id).chain(self.volumes(id));
+        let current = current.map(|app| (&app.app.id, Arc::clone(app)));
         let mut apps: BTreeMap<_, _> = current.collect();
         // For each app that has changed since, its version at that time; `None` if it did not
         // exist.
@@ -63,7 +64,7 @@ impl Catalog {
                     None => infos.remove(group),
                 };
             }
-            let within = revision.apps.iter().filter(|(app, _)| id.contains(app));
+            let within = revision.members().filter(|(app, _)| id.contains(app));
             undone.extend(within.map(|(app, before)| (app, *before)));
         }
         let is_revision = self.revisions.iter().any(|r| r.version == version);
@@ -81,7 +82,11 @@ impl Catalog {
             groups.insert(id.clone(), empty_group(id, info));
         }
         for (app, definition) in apps {
-            if let Some(parent) = app.ancestors().next().and_then(|p| groups.get_mut(p)) {
+            if app.is_named_volume() {
+                if let Some(group) = app.group().and_then(|id| groups.get_mut(&id)) {
+                    group.volumes.push(GroupVolume::of(&definition.app));
+                }
+            } else if let Some(parent) = app.ancestors().next().and_then(|p| groups.get_mut(p)) {
                 parent.apps.push(definition);
             }
         }
@@ -98,6 +103,7 @@ fn empty_group(id: &PathId, info: &GroupInfo) -> Group {
         enforce_role: info.enforce_role,
         apps: Vec::new(),
         groups: Vec::new(),
+        volumes: Vec::new(),
     }
 }
 

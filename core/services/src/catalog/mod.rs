@@ -5,10 +5,13 @@
 //! fail, so a change is never applied in part.
 
 mod archive;
+mod conversion;
 mod dependencies;
 mod draft;
 mod groups;
 mod hints;
+mod layout;
+mod named;
 mod ports;
 mod proposal;
 mod roles;
@@ -16,12 +19,14 @@ mod volumes;
 
 pub use archive::Archive;
 pub use draft::Draft;
+pub use layout::{Connected, Layout};
 pub use proposal::Proposal;
 
+use crate::api::AppDifference;
 use crate::definition::{Definition, GroupInfo, PathId, Version};
 use crate::keys::{self, APP, GROUP, REVISION, key};
 use crate::{Config, Writes, corrupt};
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -35,6 +40,10 @@ use tepui_core::wire::{self, DecodeError};
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Catalog {
     apps: BTreeMap<PathId, Listed>,
+    /// The named volumes. Only [`Self::app`] and [`Self::volumes`] return them.
+    volumes: BTreeMap<PathId, Listed>,
+    /// For the full name of each volume, the apps whose latest definitions mount it.
+    mounted_by: BTreeMap<String, BTreeSet<PathId>>,
     /// All groups, including the root and the parent of every app and group.
     groups: BTreeMap<PathId, GroupInfo>,
     /// The most recent changes of the catalog, oldest first.
@@ -60,6 +69,8 @@ struct Revision {
     version: Version,
     apps: Vec<(PathId, Option<Version>)>,
     groups: Vec<(PathId, Option<GroupInfo>)>,
+    #[serde(default)]
+    volumes: Vec<(PathId, Option<Version>)>,
 }
 
 #[cfg(test)]
@@ -71,9 +82,14 @@ pub fn trace(tracer: &mut tepui_schema::Tracer) {
 }
 
 impl Revision {
+    /// The apps and the named volumes, each with its previous version.
+    fn members(&self) -> impl Iterator<Item = &(PathId, Option<Version>)> {
+        self.apps.iter().chain(&self.volumes)
+    }
+
     fn definitions(&self) -> impl Iterator<Item = (&PathId, Version)> {
-        let apps = self.apps.iter();
-        apps.filter_map(|(id, version)| Some((id, (*version)?)))
+        let members = self.members();
+        members.filter_map(|(id, version)| Some((id, (*version)?)))
     }
 }
 
@@ -84,6 +100,8 @@ impl Catalog {
     pub fn restore(config: &Config, entries: &Entries) -> Result<Catalog, DecodeError> {
         let mut catalog = Catalog {
             apps: BTreeMap::new(),
+            volumes: BTreeMap::new(),
+            mounted_by: BTreeMap::new(),
             groups: BTreeMap::from([(PathId::root(), GroupInfo::default())]),
             revisions: VecDeque::new(),
             ports: ServicePorts::new(config.service_ports.clone()),
@@ -101,11 +119,12 @@ impl Catalog {
             }
             catalog.instances += definition.app.most_instances() as usize;
             catalog.ports.add(&definition.app);
+            catalog.index_mounts(&definition.app);
             let listed = Listed {
                 definition,
                 versions,
             };
-            catalog.apps.insert(id, listed);
+            catalog.list_for(&id).insert(id, listed);
         }
         for (name, bytes) in keys::with_prefix(entries, GROUP) {
             let id = PathId::parse(name).map_err(|_| corrupt(name))?;
@@ -126,7 +145,7 @@ impl Catalog {
     /// Writes the entries of all apps, groups and definitions. [`crate::Services::entries`] uses
     /// this to regenerate the stored entries.
     pub fn store_all(&self, writes: &mut Writes) {
-        for (id, listed) in &self.apps {
+        for (id, listed) in self.apps.iter().chain(&self.volumes) {
             writes.put(key(APP, id), wire::encode(&listed.versions));
         }
         for (id, info) in &self.groups {
@@ -134,7 +153,7 @@ impl Catalog {
         }
         for ((id, version), _) in self.archive.references() {
             if let Some(definition) = self.archive.get(id, version) {
-                writes.put(Archive::key(id, version), wire::encode(&definition));
+                writes.put(Archive::key(id, version), definition.to_entry());
             }
         }
     }
@@ -151,8 +170,18 @@ impl Catalog {
         Version(now.max(Wall(self.version().0.0 + 1)))
     }
 
+    /// The latest definition of an app, or of a named volume.
     pub fn app(&self, id: &PathId) -> Option<&Arc<Definition>> {
-        self.apps.get(id).map(|listed| &listed.definition)
+        let listed = self.apps.get(id).or_else(|| self.volumes.get(id));
+        listed.map(|listed| &listed.definition)
+    }
+
+    fn list_for(&mut self, id: &PathId) -> &mut BTreeMap<PathId, Listed> {
+        if id.is_named_volume() {
+            &mut self.volumes
+        } else {
+            &mut self.apps
+        }
     }
 
     /// The apps at or below `path`, ordered by id.
@@ -185,7 +214,7 @@ impl Catalog {
 
     /// Every reference that the catalog has to a definition in the archive.
     pub fn references(&self) -> impl Iterator<Item = (&PathId, Version)> {
-        let apps = self.apps.iter();
+        let apps = self.apps.iter().chain(&self.volumes);
         let listed = apps.flat_map(|(id, app)| app.versions.iter().map(move |v| (id, *v)));
         listed.chain(self.revisions.iter().flat_map(Revision::definitions))
     }
@@ -197,21 +226,22 @@ impl Catalog {
             !proposal.is_empty(),
             "an empty proposal must not create a revision"
         );
+        let replaced = |difference: &AppDifference| {
+            let before = difference.before.as_ref().map(|before| before.version);
+            (difference.id.clone(), before)
+        };
         let mut revision = Revision {
             version: proposal.version,
-            apps: Vec::new(),
+            apps: proposal.apps.iter().map(replaced).collect(),
             groups: Vec::new(),
+            volumes: proposal.volumes.iter().map(replaced).collect(),
         };
-        for difference in &proposal.apps {
-            let before = difference.before.as_ref().map(|before| before.version);
-            revision.apps.push((difference.id.clone(), before));
-        }
         // Add archive references to the old definitions before calling `set_app`, which may release
         // the only other reference to them.
         for (id, version) in revision.definitions() {
             self.archive.retain(id, version);
         }
-        for difference in &proposal.apps {
+        for difference in proposal.members() {
             self.set_app(&difference.id, difference.after.as_ref(), writes);
         }
         for (id, info) in &proposal.groups {
@@ -240,7 +270,8 @@ impl Catalog {
     /// service ports in use and the total number of instances.
     fn set_app(&mut self, id: &PathId, after: Option<&Arc<Definition>>, writes: &mut Writes) {
         let mut versions = Vec::new();
-        if let Some(before) = self.apps.remove(id) {
+        if let Some(before) = self.list_for(id).remove(id) {
+            self.unindex_mounts(&before.definition.app);
             self.ports.remove(&before.definition.app);
             self.instances -= before.definition.app.most_instances() as usize;
             versions = before.versions;
@@ -260,12 +291,13 @@ impl Catalog {
         versions.push(definition.version);
         self.archive.insert(&definition, writes);
         self.ports.add(&definition.app);
+        self.index_mounts(&definition.app);
         self.instances += definition.app.most_instances() as usize;
         writes.put(key(APP, id), wire::encode(&versions));
         let listed = Listed {
             definition,
             versions,
         };
-        self.apps.insert(id.clone(), listed);
+        self.list_for(id).insert(id.clone(), listed);
     }
 }

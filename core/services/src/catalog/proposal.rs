@@ -2,7 +2,7 @@
 //! apps.
 
 use super::draft::Wanted;
-use super::{Catalog, Draft, dependencies, ports};
+use super::{Catalog, Draft, dependencies, named, ports};
 use crate::api::{AppDifference, Error, Problem};
 use crate::definition::{Definition, GroupInfo, PathId, Version};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -28,6 +28,8 @@ pub struct Proposal {
     pub hints: Vec<crate::Hint>,
     /// The apps that differ, ordered by id.
     pub apps: Vec<AppDifference>,
+    /// The named volumes that differ, ordered by id.
+    pub volumes: Vec<AppDifference>,
     /// The dependency rank of each entry in `apps`. An app's rank is higher than the ranks of all
     /// apps that it depends on.
     pub ranks: Vec<u32>,
@@ -47,6 +49,11 @@ impl Proposal {
     pub fn is_empty(&self) -> bool {
         self.groups.is_empty()
     }
+
+    /// The apps and the named volumes that differ.
+    pub fn members(&self) -> impl Iterator<Item = &AppDifference> {
+        self.apps.iter().chain(&self.volumes)
+    }
 }
 
 impl Draft<'_> {
@@ -57,6 +64,8 @@ impl Draft<'_> {
     pub fn propose(mut self) -> Result<Proposal, Error> {
         self.add_parents();
         self.check_collisions();
+        self.resolve_mounts();
+        self.check_backup_apps();
         if !self.problems.is_empty() {
             return Err(Error::Invalid(self.problems));
         }
@@ -66,6 +75,7 @@ impl Draft<'_> {
             version,
             hints: self.take_hints(),
             apps: differences(catalog, core::mem::take(&mut self.apps), version)?,
+            volumes: differences(catalog, core::mem::take(&mut self.volumes), version)?,
             ranks: Vec::new(),
             groups_before: Vec::new(),
             enforced_before: Vec::new(),
@@ -91,7 +101,8 @@ impl Draft<'_> {
             }
         }
         // Every ancestor of a changed app or group gets the new version too.
-        let apps = proposal.apps.iter().map(|difference| &difference.id);
+        let apps = proposal.apps.iter().chain(&proposal.volumes);
+        let apps = apps.map(|difference| &difference.id);
         let changed = apps.chain(proposal.groups_before.iter().map(|(id, _)| id));
         for path in changed.flat_map(PathId::ancestors) {
             if let Some((id, info)) = catalog.groups.get_key_value(path) {
@@ -107,6 +118,7 @@ impl Draft<'_> {
         check_size(catalog, &proposal)?;
         proposal.chooses_roles = self.chooses_roles(&proposal);
         proposal.ranks = dependencies::ranks(catalog, &proposal)?;
+        named::check_mounts(catalog, &proposal)?;
         Ok(proposal)
     }
 
@@ -125,6 +137,7 @@ impl Draft<'_> {
     fn add_parents(&mut self) {
         let members = drafted_ids(&self.apps).chain(drafted_ids(&self.groups));
         let mut parents: BTreeSet<PathId> = members.filter_map(PathId::parent).collect();
+        parents.extend(drafted_ids(&self.volumes).filter_map(PathId::group));
         while let Some(id) = parents.pop_last() {
             if !self.has_group(&id) {
                 parents.extend(id.parent());
@@ -151,7 +164,7 @@ impl Draft<'_> {
 /// Rejects a proposal that would exceed the masters' limit on the size of one step or of the whole
 /// state. Such a write would end this leader's term.
 fn check_size(catalog: &Catalog, proposal: &Proposal) -> Result<(), Error> {
-    let apps = proposal.apps.iter().filter_map(|app| app.after.as_ref());
+    let apps = proposal.members().filter_map(|app| app.after.as_ref());
     let definitions: usize = apps.map(|app| wire::encoded_len(app) + ENTRY_BYTES).sum();
     let groups: usize = proposal
         .groups

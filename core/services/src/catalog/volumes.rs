@@ -19,7 +19,8 @@ pub(super) fn keep_created(
 ) -> Option<App> {
     let shared = earlier.persistent_volumes().len();
     let all = current.persistent_volumes();
-    if all.len() <= shared || !current.can_use_volumes_of(earlier) {
+    // An app cannot have both kinds, so a rollback to named volumes keeps its own ones detached.
+    if all.len() <= shared || earlier.has_mounts() || !current.can_use_volumes_of(earlier) {
         return None;
     }
     let last_created = (shared..all.len()).rfind(|index| granted(*index) != Some(Scalar::ZERO));

@@ -250,7 +250,7 @@ impl App {
         }
     }
 
-    /// Whether the app has persistent volumes.
+    /// Whether the app has persistent volumes of its own.
     #[must_use]
     pub fn is_resident(&self) -> bool {
         let mut volumes = self.container.iter().flat_map(|own| &own.volumes);
@@ -348,6 +348,9 @@ impl App {
         }
         for check in self.health_checks.iter_mut().chain(&mut self.check) {
             check.normalise(self.ports.len());
+        }
+        for mount in self.container.iter_mut().flat_map(|own| &mut own.mounts) {
+            mount.is_concurrent &= !mount.read_only;
         }
         self.normalise_pod();
         self.routing.normalise();

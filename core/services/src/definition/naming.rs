@@ -65,7 +65,10 @@ impl App {
     /// Whether a task always stops before its replacement starts.
     #[must_use]
     pub fn is_replaced_in_place(&self) -> bool {
-        self.every_agent || self.is_resident() || self.naming.has_identity
+        self.every_agent
+            || self.is_resident()
+            || self.naming.has_identity
+            || self.stops_first_for_mounts()
     }
 
     /// The app's DNS name, and the full forms of its aliases.

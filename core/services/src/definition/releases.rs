@@ -1,7 +1,9 @@
 //! The settings of an app that an earlier release cannot store or follow.
 
-use super::{App, HealthCheck};
+use super::{App, Definition, HealthCheck};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
+use tepui_core::wire::{self, DecodeError};
 use tepui_workload::Defaults;
 
 impl App {
@@ -27,6 +29,10 @@ impl App {
                 "a health check without a shell",
                 self.pod.is_none() && self.health_checks.iter().any(has_arguments),
             ),
+            (
+                "named volumes",
+                self.has_mounts() || self.id.is_named_volume(),
+            ),
             ("stableIdentity", self.naming.has_identity),
             ("aliases", !self.naming.aliases.is_empty()),
             (
@@ -50,5 +56,43 @@ impl App {
     /// Whether any of the app's mapped ports admits only the cluster's hosts.
     pub(crate) fn has_internal_port(&self) -> bool {
         self.ports.iter().any(|port| port.is_internal)
+    }
+}
+
+/// The alias of the secret that keeps release 0.3.0 from starting an app without its mounts.
+pub(crate) const GUARD_ALIAS: &str = "tepui-named-volumes";
+/// No secret can have a name that starts with a dot. Release 0.3.0 shows this one as the reason for
+/// which the app waits.
+const GUARD_SECRET: &str = ".named-volumes-need-tepui-0.4";
+
+impl Definition {
+    /// Encodes the definition for its entry.
+    ///
+    /// Release 0.3.0 ignores mounts. So a definition with mounts is stored with a file from a
+    /// secret that cannot exist. That release then leaves the app's tasks running but starts none,
+    /// and rejects every change that would store the app again without replacing its container.
+    pub(crate) fn to_entry(&self) -> Vec<u8> {
+        if !self.app.has_mounts() {
+            return wire::encode(self);
+        }
+        let mut guarded = self.clone();
+        let secrets = &mut Arc::make_mut(&mut guarded.app).secrets;
+        secrets
+            .sources
+            .insert(GUARD_ALIAS.into(), GUARD_SECRET.into());
+        secrets.files.push((GUARD_ALIAS.into(), GUARD_ALIAS.into()));
+        wire::encode(&guarded)
+    }
+
+    /// The reverse of [`Self::to_entry`]. If an earlier release has dropped the mounts, as in its
+    /// exports, the secret stays, and the app still waits.
+    pub(crate) fn of_entry(bytes: &[u8]) -> Result<Arc<Definition>, DecodeError> {
+        let mut definition: Definition = wire::decode(bytes)?;
+        if definition.app.has_mounts() {
+            let secrets = &mut Arc::make_mut(&mut definition.app).secrets;
+            secrets.sources.remove(GUARD_ALIAS);
+            secrets.files.retain(|(_, alias)| alias != GUARD_ALIAS);
+        }
+        Ok(Arc::new(definition))
     }
 }

@@ -1,6 +1,6 @@
 //! Versions of apps and groups.
 
-use super::{App, PathId};
+use super::{App, GroupVolume, PathId};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
@@ -87,4 +87,6 @@ pub struct Group {
     pub apps: Vec<Arc<Definition>>,
     /// The groups directly in the group, ordered by id.
     pub groups: Vec<Group>,
+    /// The named volumes directly in the group, ordered by name.
+    pub volumes: Vec<GroupVolume>,
 }

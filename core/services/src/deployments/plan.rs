@@ -2,10 +2,11 @@
 
 use super::{Apps, Deployments, RolloutState};
 use crate::api::{
-    Action, ActionKind, AppDifference, Change, Changed, Deployment, DeploymentId, Error,
+    Action, ActionKind, AppDifference, Change, Changed, DataChanges, Deployment, DeploymentId,
+    Error, VolumeDifference,
 };
 use crate::catalog::{Catalog, Proposal};
-use crate::definition::{Definition, PathId};
+use crate::definition::{Definition, GroupVolume, PathId};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -51,8 +52,9 @@ impl Deployments {
         Ok(())
     }
 
-    /// Plans the deployment `id` of a change. Returns the reply to the change, without hints, and
-    /// the rollout state for [`super::Input::Start`]. Call this before any conflict is cancelled.
+    /// Plans the deployment `id` of a change. Returns the reply to the change, without hints and
+    /// data changes, and the rollout state for [`super::Input::Start`]. Call this before any
+    /// conflict is cancelled.
     pub fn prepare(
         &self,
         id: DeploymentId,
@@ -70,6 +72,12 @@ impl Deployments {
             let newest = resulting.iter().map(|definition| definition.version).max();
             plan.version = newest.unwrap_or_else(|| apps.catalog.version());
         }
+        let describe = |definition: &Arc<Definition>| GroupVolume::of(&definition.app);
+        let volumes = proposal.volumes.iter().map(|volume| VolumeDifference {
+            id: volume.id.clone(),
+            before: volume.before.as_ref().map(describe),
+            after: volume.after.as_ref().map(describe),
+        });
         let changed = Changed {
             deployment: Arc::new(plan),
             apps: resulting,
@@ -77,6 +85,8 @@ impl Deployments {
             hints: Vec::new(),
             is_paused: rollout_state.is_paused,
             is_unchanged,
+            volumes: volumes.collect(),
+            data: DataChanges::default(),
         };
         (changed, rollout_state)
     }

@@ -19,11 +19,15 @@ type GroupsBefore = Vec<(PathId, Option<Vec<PathId>>)>;
 /// Whether each group that existed before a deployment enforced its role.
 type EnforcedBefore = Vec<(PathId, bool)>;
 
+/// The version that each named volume had before a deployment; `None` if it was not defined.
+type VolumesBefore = Vec<(PathId, Option<Version>)>;
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Running {
     pub(super) plan: Arc<Deployment>,
     pub(super) groups_before: GroupsBefore,
     pub(super) enforced_before: EnforcedBefore,
+    pub(super) volumes_before: VolumesBefore,
     #[serde(rename = "brakes")]
     pub(super) rollout_state: RolloutState,
     step: usize,
@@ -55,12 +59,19 @@ struct Record {
     is_rollback: bool,
     #[serde(default)]
     enforced_before: EnforcedBefore,
+    #[serde(default)]
+    volumes_before: VolumesBefore,
 }
 
 impl Record {
     /// Builds the stored form of a deployment. It refers to app definitions only by version, and
     /// has the groups' previous settings, which a rollback restores.
-    fn of(plan: &Deployment, groups_before: GroupsBefore, enforced: EnforcedBefore) -> Record {
+    fn of(
+        plan: &Deployment,
+        groups_before: GroupsBefore,
+        enforced: EnforcedBefore,
+        volumes_before: VolumesBefore,
+    ) -> Record {
         let versions = |app: &AppDifference| {
             let before = app.before.as_ref().map(|before| before.version);
             let after = app.after.as_ref().map(|after| after.version);
@@ -73,6 +84,7 @@ impl Record {
             groups_before,
             is_rollback: false,
             enforced_before: enforced,
+            volumes_before,
         }
     }
 }
@@ -112,7 +124,10 @@ impl Running {
     pub(super) fn references(&self) -> impl Iterator<Item = (&PathId, Version)> {
         let apps = self.plan.apps.iter();
         let definitions = apps.flat_map(|app| app.before.iter().chain(&app.after));
-        definitions.map(|definition| (&definition.app.id, definition.version))
+        let volumes = self.volumes_before.iter();
+        let volumes = volumes.filter_map(|(id, version)| Some((id, (*version)?)));
+        let apps = definitions.map(|definition| (&definition.app.id, definition.version));
+        apps.chain(volumes)
     }
 
     /// Makes `step` the deployment's current step, and records the apps whose actions it must wait
@@ -153,7 +168,13 @@ impl Deployments {
                 steps: record.steps,
                 apps,
             });
-            deployments.insert(plan, record.groups_before, record.enforced_before, step);
+            deployments.insert(
+                plan,
+                record.groups_before,
+                record.enforced_before,
+                record.volumes_before,
+                step,
+            );
         }
         for (name, bytes) in keys::with_prefix(entries, ROLLOUT_STATE) {
             // An earlier release may have finished the deployment without deleting this entry.
@@ -175,6 +196,7 @@ impl Deployments {
         plan: Arc<Deployment>,
         groups_before: GroupsBefore,
         enforced_before: EnforcedBefore,
+        volumes_before: VolumesBefore,
         step: usize,
     ) {
         for action in plan.steps.iter().flatten() {
@@ -186,6 +208,7 @@ impl Deployments {
             plan,
             groups_before,
             enforced_before,
+            volumes_before,
             rollout_state: RolloutState::default(),
             step,
             open: BTreeSet::new(),
@@ -201,13 +224,20 @@ impl Deployments {
         plan: Arc<Deployment>,
         groups_before: GroupsBefore,
         enforced_before: EnforcedBefore,
+        volumes_before: VolumesBefore,
         turn: &mut Turn<'_>,
     ) {
         assert!(!plan.steps.is_empty(), "a deployment must have steps");
-        let record = Record::of(&plan, groups_before, enforced_before);
+        let record = Record::of(&plan, groups_before, enforced_before, volumes_before);
         let id = plan.id.clone();
         turn.step.put(key(DEPLOYMENT, &id), wire::encode(&record));
-        self.insert(plan, record.groups_before, record.enforced_before, 0);
+        self.insert(
+            plan,
+            record.groups_before,
+            record.enforced_before,
+            record.volumes_before,
+            0,
+        );
         // A rollback needs the definitions.
         for (app, version) in self.running[&id].references() {
             turn.order(app, Order::RetainVersion(version));
@@ -220,7 +250,8 @@ impl Deployments {
         for (id, running) in &self.running {
             let groups = &running.groups_before;
             let enforced = &running.enforced_before;
-            let record = Record::of(&running.plan, groups.clone(), enforced.clone());
+            let volumes = running.volumes_before.clone();
+            let record = Record::of(&running.plan, groups.clone(), enforced.clone(), volumes);
             writes.put(key(DEPLOYMENT, id), wire::encode(&record));
             if running.step > 0 {
                 writes.put(key(STEP, id), wire::encode(&running.step));

@@ -25,10 +25,15 @@ impl Deployments {
         for after in afters.filter(|after| after.last_config_change_at == after.version) {
             turn.order(&after.app.id, Order::AddConfig(after.version));
         }
+        let volumes_before = proposal.volumes.iter().map(|volume| {
+            let before = volume.before.as_ref().map(|before| before.version);
+            (volume.id.clone(), before)
+        });
         self.start(
             Arc::clone(plan),
             proposal.groups_before.clone(),
             proposal.enforced_before.clone(),
+            volumes_before.collect(),
             turn,
         );
         if self.begin_step(&plan.id, turn) {

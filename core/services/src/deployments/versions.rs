@@ -25,7 +25,19 @@ impl Deployments {
             Change::AutoRevert(_) => apps.auto_revert_targets(&running.plan, now),
             _ => apps.rollback_targets(&running.plan, now),
         };
-        draft.undo(&targets, &running.groups_before, &running.enforced_before);
+        let mut volumes = running.volumes_before.clone();
+        volumes.retain(|(id, before)| {
+            // A deployment does not lock volumes, and a later change of one is not undone.
+            let current = apps.catalog.app(id);
+            let is_unchanged = current.is_none_or(|one| one.version == running.plan.version);
+            is_unchanged && (before.is_some() || !matches!(change, Change::AutoRevert(_)))
+        });
+        draft.undo(
+            &targets,
+            &volumes,
+            &running.groups_before,
+            &running.enforced_before,
+        );
         Ok(())
     }
 }

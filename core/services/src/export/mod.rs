@@ -14,6 +14,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use tepui_core::ids::{AgentId, TaskId};
+use tepui_core::model::VolumeDirectory;
 use tepui_core::resources::Role;
 use tepui_core::scheduler::replicated::{Entries, RESCUED};
 use tepui_core::wire::{self, DecodeError};
@@ -37,6 +38,7 @@ enum Owner {
 /// For an unknown key, as from a later release, because an export without that entry could be
 /// wrong.
 fn owner(name: &str, value: &[u8]) -> Result<Owner, DecodeError> {
+    let name = keys::unhidden(name);
     let end = name.find(':').map_or(name.len(), |colon| colon + 1);
     let (prefix, rest) = name.split_at(end);
     let owner = match prefix {
@@ -56,6 +58,7 @@ fn owner(name: &str, value: &[u8]) -> Result<Owner, DecodeError> {
         }
         keys::VACANCY => Some(Owner::App(wire::decode::<(PathId, AgentId)>(value)?.0)),
         keys::GROUP => PathId::parse(rest).ok().map(Owner::Group),
+        _ if name == VolumeDirectory::KEY => Some(Owner::NotExported),
         _ if name.starts_with(keys::PROCEDURE) => Some(Owner::NotExported),
         keys::DEPLOYMENT | keys::STEP | keys::ROLLOUT_STATE => Some(Owner::Deployment(rest.into())),
         keys::ABSENT | keys::MISSING | keys::ROLES | keys::SEARCH => Some(Owner::Scheduler),
@@ -163,6 +166,7 @@ pub fn redact(entries: &mut Entries, config: &Config) -> Result<(), DecodeError>
     }
     let mut programs: BTreeMap<PathId, Vec<Program>> = BTreeMap::new();
     for (name, value) in entries {
+        let name = keys::unhidden(name);
         let redacted = if name.starts_with(keys::DEFINITION) {
             let mut definition: Definition = wire::decode(value)?;
             let app = Arc::make_mut(&mut definition.app);

@@ -86,6 +86,8 @@ impl Program {
             parameters,
             volumes,
             options,
+            // They decide where the tasks run.
+            mounts: _,
         } = container;
         self.take(options);
         self.replace(image, "image");

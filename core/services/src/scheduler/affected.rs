@@ -2,7 +2,8 @@
 //! change would affect.
 
 use super::Services;
-use crate::api::{Affected, Change, Error};
+use crate::api::{Affected, AppDifference, Change, Error};
+use crate::catalog::Proposal;
 use crate::definition::{App, PathId};
 use crate::service::outlines;
 use alloc::collections::BTreeSet;
@@ -13,7 +14,8 @@ impl Services {
     /// The definition to which a partial update of this app applies.
     #[must_use]
     pub fn stored_app(&self, id: &PathId) -> Option<&App> {
-        Some(&self.catalog.app(id)?.app)
+        let definition = self.catalog.app(id).filter(|_| !id.is_named_volume());
+        Some(&definition?.app)
     }
 
     /// Lists everything that `change` would affect if it were the next request, so that the driver
@@ -43,6 +45,10 @@ impl Services {
                 _ => without_new_tasks(id),
             });
             let after = app.after.as_ref().map(|definition| &*definition.app);
+            if let Some(after) = after.filter(|after| !only_scales(before, after)) {
+                let names = after.mounted_names().into_iter();
+                affected.extend(names.map(|name| Affected::Volume(name.into())));
+            }
             if let Some(effect) = self.effect_on_data(before, after) {
                 let id = app.id.clone();
                 affected.push(Affected::Data { id, effect });
@@ -57,7 +63,42 @@ impl Services {
                 affected.extend(others.map(|other| without_new_tasks(other.id.clone())));
             }
         }
+        for volume in &proposal.volumes {
+            self.add_effects_of_volume(volume, &proposal, &mut affected);
+        }
         Ok(affected)
+    }
+
+    /// Removing a named volume does not put its data at risk, because it never expires.
+    fn add_effects_of_volume(
+        &self,
+        volume: &AppDifference,
+        proposal: &Proposal,
+        affected: &mut Vec<Affected>,
+    ) {
+        affected.push(Affected::Volume(volume.id.shown()));
+        let before = volume.before.as_ref().map(|definition| &*definition.app);
+        let Some(after) = volume.after.as_ref().map(|definition| &*definition.app) else {
+            return;
+        };
+        if let Some(effect) = self.effect_on_data(before, Some(after)) {
+            let id = volume.id.clone();
+            affected.push(Affected::Data { id, effect });
+        }
+        let Some(id) = after.backup_app() else { return };
+        if before.is_some_and(|old| old.backup == after.backup && old.backup_app() == Some(id)) {
+            return;
+        }
+        // The command gets the user, the secrets and the host paths of that app's task.
+        let runner = match proposal.apps.iter().find(|app| app.id == *id) {
+            Some(changed) => changed.after.as_ref(),
+            None => self.catalog.app(id),
+        };
+        affected.extend(runner.map(|runner| Affected::App {
+            id: id.clone(),
+            outlines: outlines(&runner.app, &self.shared.config),
+            certificates: Vec::new(),
+        }));
     }
 
     /// How the change of an app from `before` to `after` can lead to the deletion of its data.

@@ -11,7 +11,7 @@ use crate::definition::PathId;
 use crate::deployments::{Input as ToDeployments, RolloutState};
 use crate::routing::Input as ToRouting;
 use crate::volumes::Input as ToVolumes;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
@@ -30,15 +30,33 @@ impl Services {
         dry_run: bool,
         turn: &mut Turn<'_>,
     ) -> Result<Changed, Error> {
+        self.change_starting_empty(change, force, dry_run, &BTreeSet::new(), turn)
+    }
+
+    /// Like [`Self::change`], with the volumes that a user allows to start empty.
+    pub(super) fn change_starting_empty(
+        &mut self,
+        change: &Change,
+        force: bool,
+        dry_run: bool,
+        may_start_empty: &BTreeSet<PathId>,
+        turn: &mut Turn<'_>,
+    ) -> Result<Changed, Error> {
         let mut proposal = self.propose(change, turn.now)?;
+        let data = self.data_changes(change, &proposal, may_start_empty);
         if !dry_run {
+            data.check()?;
             let apps = self.apps_for_deployments();
             self.deployments.admit(change, &proposal, force, apps)?;
         }
         let id = DeploymentId::new(&UpdateId::draw(&mut self.shared.rng).to_string());
         let apps = self.apps_for_deployments();
         let (mut changed, rollout_state) = self.deployments.prepare(id, change, &proposal, apps);
-        changed.hints = core::mem::take(&mut proposal.hints);
+        changed
+            .hints
+            .extend(data.hints().into_iter().map(Hint::from));
+        changed.data = data;
+        changed.hints.append(&mut proposal.hints);
         changed
             .hints
             .extend(self.missing_secrets(&proposal).map(Hint::from));
@@ -53,7 +71,7 @@ impl Services {
     }
 
     /// Applies an accepted change, and starts its deployment `plan`.
-    fn commit(
+    pub(super) fn commit(
         &mut self,
         change: &Change,
         proposal: &Proposal,
@@ -73,7 +91,9 @@ impl Services {
         }
         self.before_commit(change, plan, turn);
         if !proposal.is_empty() {
+            self.leave_volumes(proposal, turn);
             self.catalog.commit(proposal, turn.step);
+            self.define_volumes(change, proposal, turn);
             self.update_roles(proposal, turn.step);
             self.tell_routing(ToRouting::Committed(proposal), turn);
             // All new apps get their names at once, even those that wait for a later step.
@@ -139,10 +159,27 @@ impl Services {
     /// This is the first stage of every change to apps or groups. The result is then committed and
     /// deployed, or only examined for a dry run or a permission check.
     pub(super) fn propose(&self, change: &Change, now: Now) -> Result<Proposal, Error> {
+        self.propose_with(change, now, &|_| ())
+    }
+
+    /// Like [`Self::propose`], with the further changes that `extend` adds.
+    pub(super) fn propose_with(
+        &self,
+        change: &Change,
+        now: Now,
+        extend: &dyn Fn(&mut Draft<'_>),
+    ) -> Result<Proposal, Error> {
         let version = self.catalog.next_version(now.wall);
         // The actual sizes of an app's volumes, which a new definition must not go below.
         let granted = |id: &PathId, index| self.services.get(id)?.granted(index);
-        let mut draft = Draft::new(&self.catalog, &self.shared.config, version, &granted);
+        let unused = |id: &PathId| self.volumes.unused_definition(id, self.apps_for_volumes());
+        let mut draft = Draft::new(
+            &self.catalog,
+            &self.shared.config,
+            version,
+            &granted,
+            &unused,
+        );
         match change {
             Change::Apps { apps, mode } => {
                 for (index, (id, change)) in apps.iter().enumerate() {
@@ -183,8 +220,10 @@ impl Services {
                 draft.revive(&*self.volumes.check_attach(volumes, replace, apps)?);
             }
         }
+        extend(&mut draft);
         let mut proposal = draft.propose()?;
         self.roles.check(&proposal)?;
+        self.check_named(&proposal)?;
         self.routing
             .check(change, &proposal, self.apps_for_routing())?;
         if matches!(change, Change::KillAndScale(_)) {

@@ -27,7 +27,7 @@ fn is_routed(app: &App) -> bool {
 }
 
 fn can_move(app: &App) -> bool {
-    !app.is_resident() && !app.every_agent
+    !app.is_bound_to_host() && !app.every_agent
 }
 
 impl Services {
@@ -40,6 +40,11 @@ impl Services {
     ) {
         let turn = &mut Turn { now, step };
         self.tell_volumes(ToVolumes::StepBegins, turn);
+        self.shared.named.set_report(directives.mounts.as_ref());
+        let followed = self.shared.evacuations.open().iter();
+        let has_changed = !followed
+            .map(|open| &open.directive)
+            .eq(&directives.evacuations);
         let mut unchanged = BTreeSet::new();
         for open in self.shared.evacuations.take() {
             if directives.evacuations.contains(&open.directive) {
@@ -54,6 +59,10 @@ impl Services {
             if !unchanged.contains(&directive.id) {
                 self.begin_evacuation(directive, turn);
             }
+        }
+        if has_changed {
+            // Directives do not wake the driver, which stores the moves that users request.
+            self.store_moves(turn);
         }
         self.end_step(&[], turn);
     }

@@ -108,6 +108,7 @@ impl Services {
     /// agent. A *vacancy* is an agent whose old task was killed and whose new task is not launched
     /// yet. On a lost agent, it would stall the deployment.
     fn on_agent_lost(&mut self, agent_id: &AgentId, turn: &mut Turn<'_>) {
+        self.tell_volumes(ToVolumes::AgentLost(agent_id), turn);
         let waiting = self.deployments.awaited_apps();
         let is_vacant = |id: &&PathId| {
             self.services
@@ -128,7 +129,7 @@ impl Services {
         self.shared.timers.cancel(&Timer::Reconciliation);
         if !self.shared.is_reconciled {
             self.shared.is_reconciled = true;
-            self.touched = self.services.keys().cloned().collect();
+            self.touched.extend(self.services.keys().cloned());
         }
     }
 
@@ -154,9 +155,11 @@ impl Services {
         if Volumes::is_probe(task_id) {
             return;
         }
+        let is_running = !status.state.is_over() && status.state != TaskState::Unreachable;
+        self.shared.named.on_unknown_task(status, is_running);
         if status.state.is_terminal() {
             turn.emit(api::Event::UnknownTaskEnded(task_id.clone(), status.state));
-        } else if !matches!(status.state, TaskState::Unreachable | TaskState::Unknown) {
+        } else if is_running {
             // Tasks are stored before they are launched, so an unknown task is one that the
             // scheduler has given up on. Kill it.
             let agent_id = status.agent_id.clone();

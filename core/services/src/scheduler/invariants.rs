@@ -74,6 +74,20 @@ pub(super) const INVARIANTS: &[Invariant<Services>] = &[
         cost: Cost::Linear,
         holds: numbers_are_unique,
     },
+    Invariant {
+        id: "services.named-volumes-have-one-writer",
+        why: "Two tasks of apps can write to a named volume only if both mount it as concurrent. A \
+              task that is stopping or unreachable counts.",
+        cost: Cost::Linear,
+        holds: Services::check_writers,
+    },
+    Invariant {
+        id: "services.named-volumes-match-records",
+        why: "A named volume has no task and at most one reservation, and the stored directory and \
+              the list of its tasks match the records.",
+        cost: Cost::Linear,
+        holds: Services::check_named_volumes,
+    },
 ];
 
 fn network_matches_tasks(state: &Services) -> Result<(), String> {

@@ -13,6 +13,8 @@ impl Services {
         let mut parts = BTreeMap::new();
         parts.insert("the catalog".into(), self.catalog.lasting_state());
         parts.insert("the roles".into(), self.roles.lasting_state());
+        let directory = format!("{:?}", self.shared.named.directory());
+        parts.insert("the directory of named volumes".into(), directory);
         self.deployments.lasting_state(&mut parts);
         self.volumes.lasting_state(&mut parts);
         self.procedures.lasting_state(&mut parts);

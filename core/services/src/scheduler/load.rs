@@ -83,7 +83,7 @@ impl Services {
             let app = &task.definition.app;
             let id = &task.id;
             let why = match to {
-                _ if app.is_resident() => "has a volume: use tepui volumes move",
+                _ if app.is_bound_to_host() => "has a volume: use tepui volumes move",
                 _ if app.every_agent => "belongs to an app on every agent, and cannot move",
                 Some(to) if *to == task.agent.id => "runs on that agent already",
                 _ => continue,

@@ -11,6 +11,7 @@
 mod affected;
 mod apps;
 mod changes;
+mod conversion;
 mod deployments;
 mod evacuation;
 mod events;
@@ -18,6 +19,7 @@ mod export;
 mod invariants;
 mod lasting;
 mod load;
+mod named;
 mod notices;
 mod placement;
 mod pods;
@@ -71,7 +73,8 @@ pub struct Services {
     procedures: Procedures,
     routing: Routing,
     catalog: Catalog,
-    /// One for each app in the catalog, and for each removed app that still has tasks.
+    /// One for each app and named volume in the catalog, and for each removed app that still
+    /// has tasks.
     services: BTreeMap<PathId, Service>,
     /// The apps whose state has changed, and that must converge at the end of the step.
     touched: BTreeSet<PathId>,
@@ -83,6 +86,8 @@ pub struct Services {
     roles: roles::Roles,
     /// What agents have reported about the tasks of each app. It is not stored.
     notices: BTreeMap<PathId, Arc<Notices>>,
+    /// Whether this leader has yet to finish its first step.
+    is_new_leader: bool,
 }
 
 impl Serialize for Services {
@@ -119,6 +124,7 @@ impl Services {
     /// due timers, converges the apps that have changed, launches tasks on `offers`, starts
     /// restarts for changed secrets, and sends kills and other calls to the master.
     fn end_step(&mut self, offers: &[Arc<Offer>], turn: &mut Turn<'_>) {
+        self.recover_named(turn);
         for _ in 0..TIMERS_PER_STEP_MAX {
             if !self.fire_timer(turn) {
                 break;
@@ -135,7 +141,10 @@ impl Services {
         self.restart_for_secrets(turn);
         self.tell_routing(ToRouting::StepEnds, turn);
         self.update_framework(&mut turn.step.calls);
-        let awaits_volumes = self.volumes.awaits_volumes();
+        self.shared.named.publish(turn.step);
+        let awaits_volumes = self.volumes.awaits_volumes()
+            || self.shared.named.wants_offers()
+            || self.volumes.misses_named_volume(self.apps_for_volumes());
         let shared = &mut self.shared;
         let calls = &mut turn.step.calls;
         let wants_offers = !shared.queue.is_empty() || shared.is_sweeping || awaits_volumes;
@@ -187,12 +196,13 @@ impl Services {
     /// launches and kills is spent; the remaining apps continue in the next step.
     ///
     /// The loop terminates because an app is only touched again when a deployment enters its next
-    /// step, is promoted or fails.
+    /// step, is promoted or fails, or when one of its named volumes changes.
     fn converge(&mut self, turn: &mut Turn<'_>) {
         // Apps that wait for their deployment step go last, because converging the others may start
         // that step. Converging them earlier would kill tasks as surplus that the step needs.
         let mut waiting = BTreeSet::new();
         while self.budget > 0 {
+            self.touched.append(&mut self.shared.named.woken);
             let id = match self.touched.pop_first() {
                 Some(id) if self.is_waiting(&id) => {
                     waiting.insert(id);
@@ -201,6 +211,10 @@ impl Services {
                 next => next.or_else(|| waiting.pop_first()),
             };
             let Some(id) = id else { break };
+            if id.is_named_volume() {
+                self.converge_volume(&id, turn);
+                continue;
+            }
             self.tell_deployments(ToDeployments::Converging(&id), turn);
             // Decide whether the app must launch nothing because the state of its volumes is
             // unclear.
@@ -223,6 +237,7 @@ impl Services {
             self.remove_if_terminated(&id, turn);
         }
         self.touched.extend(waiting);
+        self.touched.append(&mut self.shared.named.woken);
     }
 
     /// Whether a deployment locks the app, but has no action for it at the moment.
@@ -255,6 +270,10 @@ impl Services {
         // space. Then create the spares: empty volumes that users have requested ahead of time.
         self.shared.has_kept_volumes = self.volumes.may_reclaim(self.apps_for_volumes());
         self.tell_volumes(ToVolumes::Placing, turn);
+        // The statuses of named volumes are only current if everything has converged.
+        if self.touched.is_empty() {
+            self.place_named_volumes(turn);
+        }
         for id in &queue {
             if self.budget == 0 {
                 break;
@@ -339,7 +358,7 @@ impl Replicated for Services {
         let routing = Routing::restore(now, term, entries, apps)?;
         let touched = services.keys().chain(routing.apps_with_address());
         let callbacks = entries.get(CALLBACKS).map(|bytes| wire::decode(bytes));
-        Ok(Services {
+        let mut all = Services {
             touched: touched.cloned().collect(),
             deployments,
             volumes,
@@ -353,7 +372,10 @@ impl Replicated for Services {
             framework_id: None,
             roles: roles::Roles::restore(entries)?,
             notices: BTreeMap::new(),
-        })
+            is_new_leader: true,
+        };
+        all.restore_named(now, entries)?;
+        Ok(all)
     }
 
     /// Handles one event from the master, and then finishes the step. If the event contains offers,
@@ -383,7 +405,9 @@ impl Replicated for Services {
     /// at its size limit, but others, such as deletions, are still handled.
     fn grows_state(request: &Request) -> bool {
         match request {
-            Request::Change { change, .. } | Request::Guarded { change, .. } => matches!(
+            Request::Change { change, .. }
+            | Request::Guarded { change, .. }
+            | Request::StartingEmpty { change, .. } => matches!(
                 change,
                 Change::Apps { .. }
                     | Change::Group { .. }

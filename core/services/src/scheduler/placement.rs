@@ -20,6 +20,7 @@ impl Services {
         if let Some(until_approval) = self.placement_until_approval(id) {
             return Some(until_approval);
         }
+        self.stored_app(id)?;
         let latest = Arc::clone(self.catalog.app(id)?);
         let service = self.services.get(id)?;
         let is_restart = self.deployments.is_restarting(id);
@@ -125,14 +126,15 @@ impl Services {
         // A hold is a reason for which an app with persistent volumes must not launch tasks: a
         // search for volumes after the masters were restored from a backup, or a choice between
         // copies of its data that a user must make.
-        let hold = if definition.app.is_resident() {
-            self.volumes.hold_of_volumes(id)
-        } else {
-            None
-        };
+        let mut owners = definition.app.mounted_volumes();
+        if definition.app.is_resident() {
+            owners.insert(id.clone());
+        }
+        let mut owners = owners.iter();
+        let hold = owners.find_map(|owner| Some((owner, self.volumes.hold_of_volumes(owner)?)));
         let (why_no_data, is_searching) = match hold {
-            Some(DataHold::Searching(_)) => (None, true),
-            Some(hold) => (hold.explain(id).map(|(_, why)| why), false),
+            Some((_, DataHold::Searching(_))) => (None, true),
+            Some((owner, hold)) => (hold.explain(owner).map(|(_, why)| why), false),
             None => (None, false),
         };
         let service = self
@@ -140,12 +142,15 @@ impl Services {
             .get(id)
             .cloned()
             .unwrap_or_else(|| Service::new(id.clone()));
-        AppPlacement {
+        let mut placement = AppPlacement {
             why_no_data,
             is_searching,
             may_reclaim: self.volumes.may_reclaim(self.apps_for_volumes()),
             ..service.into_placement(definition, action, &self.shared.config)
-        }
+        };
+        let host = self.shared.named.host_of(&definition.app);
+        placement.census.pin(host.map(|agent| agent.id.clone()));
+        placement
     }
 
     /// Returns the deployment that a change would start, without changing anything. Prediction
@@ -153,7 +158,8 @@ impl Services {
     ///
     /// # Errors
     /// The same as for the real request. Unlike a dry run, this checks the limit on deployments,
-    /// and also locks unless `force` is set.
+    /// and also locks unless `force` is set. Like a dry run, it only reports
+    /// [`crate::DataChanges::unconfirmed`].
     pub fn plan(&mut self, change: &Change, force: bool, now: Now) -> Result<Changed, Error> {
         let step = &mut Writes::default();
         let changed = self.change(change, force, true, &mut super::Turn { now, step })?;

@@ -26,6 +26,9 @@ impl Services {
     /// The app with this id.
     #[must_use]
     pub fn app(&self, id: &PathId) -> Option<AppView> {
+        if id.is_named_volume() {
+            return None;
+        }
         self.view(self.catalog.app(id)?)
     }
 
@@ -109,6 +112,7 @@ impl Services {
     /// If it never existed, or is not kept any more.
     pub fn app_at(&self, id: &PathId, version: Version) -> Result<Arc<Definition>, Error> {
         let definition = self.catalog.archive.get(id, version);
+        let definition = definition.filter(|_| !id.is_named_volume());
         definition.ok_or_else(|| Error::NoAppVersion(id.clone(), version))
     }
 
@@ -175,7 +179,16 @@ impl Services {
         now: Now,
         agents_max: usize,
     ) -> Option<QueueEntry> {
-        service.queue_entry(now, &self.shared, &self.routing, &self.volumes, agents_max)
+        let shared = &self.shared;
+        let mut entry =
+            service.queue_entry(now, shared, &self.routing, &self.volumes, agents_max)?;
+        let app = &entry.definition.app;
+        if app.has_mounts()
+            && let Some(wait) = self.volumes.data_wait(&app.id, self.apps_for_volumes())
+        {
+            entry.explanation.sentence = wait.text;
+        }
+        Some(entry)
     }
 
     /// Returns the queue entry of an app that lacks tasks because its deployment step has not
@@ -204,7 +217,7 @@ impl Services {
 
     /// Explains to users why an app differs from its definition: the first reason that applies,
     /// followed by any warnings about failed secrets, an unapproved version and a replaced volume.
-    /// Returns `None` if it matches, or does not exist.
+    /// Returns `None` if it matches, or does not exist. `id` may be that of a named volume.
     #[must_use]
     pub fn why(&self, now: Now, id: &PathId) -> Option<String> {
         let service = self.services.get(id)?;
@@ -270,10 +283,12 @@ impl Services {
         self.deployments
             .why_waiting_for_step(id, self.apps_for_deployments())
             .or_else(|| data_wait().map(|wait| wait.text))
+            .or_else(|| self.why_unplaced(now, id))
             .or_else(|| entry().map(|entry| entry.explanation.sentence))
             // Check for a missing secret separately, because a rolling update that must kill a task
             // before it can launch one has no entry in the launch queue.
             .or_else(|| service.action().and(service.why_no_secret(&self.shared)))
+            .or_else(|| service.why_not_mounting(&self.shared))
             .or_else(|| service.why_undersized())
             .or_else(|| service.why_unsettled(&self.shared.balancers))
     }

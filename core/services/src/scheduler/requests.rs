@@ -1,7 +1,7 @@
 //! Passes requests to the machines and apps. Each is checked completely before anything is changed.
 
 use super::{Services, Turn};
-use crate::api::{Answer, Change, Error, KillCause, Reply, Request, Selection, Task};
+use crate::api::{Answer, Changed, Error, KillCause, Reply, Request, Selection, Task};
 use crate::definition::PathId;
 use crate::deployments;
 use crate::keys::CALLBACKS;
@@ -29,7 +29,10 @@ impl Services {
                 change,
                 force,
                 dry_run,
-            } => return self.change_as(&Rights::all(), &change, force, dry_run, turn),
+            } => {
+                let changed = self.change(&change, force, dry_run, turn)?;
+                return Ok(self.authored(changed, &Rights::all(), dry_run, turn));
+            }
             // The same as `Change`, but with the caller's permissions, which are recorded for the
             // changed apps.
             Request::Guarded {
@@ -37,11 +40,25 @@ impl Services {
                 force,
                 dry_run,
                 rights,
-            } => return self.change_as(&rights, &change, force, dry_run, turn),
+            } => {
+                let changed = self.change(&change, force, dry_run, turn)?;
+                return Ok(self.authored(changed, &rights, dry_run, turn));
+            }
+            Request::StartingEmpty {
+                change,
+                force,
+                dry_run,
+                rights,
+                volumes,
+            } => {
+                let changed =
+                    self.change_starting_empty(&change, force, dry_run, &volumes, turn)?;
+                return Ok(self.authored(changed, &rights, dry_run, turn));
+            }
             Request::Kill { tasks, wipe } => return self.kill(&tasks, wipe, turn),
             Request::Cancel(id) => self.ask_deployments(deployments::Request::Cancel(id), turn)?,
             Request::ResetDelay(id) => {
-                if self.catalog.app(&id).is_none() {
+                if self.stored_app(&id).is_none() {
                     return Err(Error::NoApp(id));
                 }
                 self.touch_service(&id, turn, Service::reset_delay);
@@ -66,7 +83,10 @@ impl Services {
             Request::Spare(id, on) => {
                 return self.ask_volumes(volumes::Request::Spare(id, on, Duration::ZERO), turn);
             }
-            Request::Wipe(key) => return self.ask_volumes(volumes::Request::Wipe(key), turn),
+            Request::Wipe(key) => {
+                self.procedures.check_wipe(&key)?;
+                return self.ask_volumes(volumes::Request::Wipe(key), turn);
+            }
             Request::WipeRemoved(version) => {
                 return self.ask_volumes(volumes::Request::WipeRemoved(version), turn);
             }
@@ -96,20 +116,18 @@ impl Services {
         Ok(Reply::Done)
     }
 
-    /// Makes a change for a caller with these permissions.
-    fn change_as(
+    /// Records that a caller with these permissions has made a change, and returns the reply.
+    fn authored(
         &mut self,
+        changed: Changed,
         permissions: &Rights,
-        change: &Change,
-        force: bool,
         dry_run: bool,
         turn: &mut Turn<'_>,
-    ) -> Answer {
-        let changed = self.change(change, force, dry_run, turn)?;
+    ) -> Reply {
         if !dry_run {
             self.tell_volumes(ToVolumes::Authored(&changed.deployment, permissions), turn);
         }
-        Ok(Reply::Changed(changed))
+        Reply::Changed(changed)
     }
 
     /// Stores a callback URL that receives all events. This implements Marathon's event

@@ -34,7 +34,7 @@ pub struct Roles {
 }
 
 fn apps_after(proposal: &Proposal) -> impl Iterator<Item = &App> {
-    let afters = proposal.apps.iter().filter_map(|app| app.after.as_ref());
+    let afters = proposal.members().filter_map(|app| app.after.as_ref());
     afters.map(|definition| &*definition.app)
 }
 

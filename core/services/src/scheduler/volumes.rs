@@ -30,6 +30,7 @@ fn view<'a>(
         config: &shared.config,
         pool: &shared.pool,
         kills: &shared.kills,
+        named: &shared.named,
         term: shared.term,
         is_reconciled: shared.is_reconciled,
     }
@@ -42,6 +43,10 @@ impl Host for AppsMut<'_> {
 
     fn apply(&mut self, order: Order<'_>, now: Now, step: &mut Writes) {
         match order {
+            // An unused volume has a status, but no service.
+            Order::Converge(id) if id.is_named_volume() => {
+                self.touched.insert(id.clone());
+            }
             Order::Converge(id) => {
                 self.touch(id, now, step);
             }
@@ -49,6 +54,15 @@ impl Host for AppsMut<'_> {
             Order::Hold(id, hold) => {
                 if let Some(service) = self.services.get_mut(id) {
                     service.set_data_hold(hold);
+                }
+            }
+            Order::KillTaskOn(id, _) if id.is_named_volume() => {
+                let tasks = self.shared.named.tasks(&id.shown());
+                let tasks = Vec::from_iter(tasks.map(|(id, task)| (id.clone(), task.app.clone())));
+                for (task_id, app) in &tasks {
+                    if let Some((service, mut cx)) = self.touch(app, now, step) {
+                        service.kill(task_id, KillCause::Requested, &mut cx);
+                    }
                 }
             }
             Order::KillTaskOn(id, key) => {
@@ -127,7 +141,7 @@ impl Services {
         view(&self.catalog, &self.services, &self.shared)
     }
 
-    fn with_volumes<T>(
+    pub(super) fn with_volumes<T>(
         &mut self,
         turn: &mut Turn<'_>,
         act: impl FnOnce(&mut Volumes, &mut volumes::Turn<'_>) -> T,

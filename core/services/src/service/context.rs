@@ -1,5 +1,6 @@
 //! The state that all apps share, and the context of a step.
 
+use super::directory::NamedVolumes;
 use super::drain::Balancers;
 use super::evacuation::Evacuations;
 use crate::api::{Absence, CheckId, Event, Output};
@@ -83,6 +84,7 @@ pub struct Shared {
     /// that agent that have not been launched yet.
     pub prescribed: BTreeMap<PathId, BTreeMap<AgentId, usize>>,
     pub evacuations: Evacuations,
+    pub named: NamedVolumes,
 }
 
 impl Shared {
@@ -118,6 +120,7 @@ impl Shared {
             with_old_secrets: BTreeSet::new(),
             prescribed: BTreeMap::new(),
             evacuations: Evacuations::default(),
+            named: NamedVolumes::default(),
         }
     }
 

@@ -3,7 +3,8 @@
 //! Tasks are *old* if they are to be replaced, and *kept* otherwise. A new task may count as ready
 //! only after its [minimum uptime](super::uptime).
 
-use super::held::group_on_hold;
+use super::held::{group_on_hold, is_new};
+use super::mounts::is_absent_writer;
 use super::tasks::{Class, Condition, empty_census};
 use super::{Context, Service};
 use crate::api::{ActionKind, KillCause, Task};
@@ -29,7 +30,8 @@ impl Service {
             self.kill_some(usize::MAX, is_alive, order, KillCause::Removed, cx);
             self.missing = 0;
             self.dequeue(cx.shared);
-            return self.action.is_some() && self.tasks.all().is_empty();
+            let mut tasks = self.tasks.all().values();
+            return self.action.is_some() && tasks.all(|task| is_absent_writer(task));
         };
         // Update the records of secrets, and request a restart if tasks have an outdated value.
         self.record_secret_versions(false, cx);
@@ -40,6 +42,7 @@ impl Service {
         // Only a rolling update that waits for approval sets this flag again, to launch from the
         // previous version.
         self.is_refilling = false;
+        self.stop_if_held(cx);
         let app = &*active.app;
         let is_finished = if app.every_agent && app.instances > 0 {
             self.converge_every_agent(app, cx)
@@ -78,12 +81,16 @@ impl Service {
             self.stop_idle_reservations(cx);
         }
         let is_restart = self.action() == Some(ActionKind::Restart);
+        let is_rolling = is_restart && !self.is_paused();
+        if is_rolling && app.has_mounts() && cx.shared.is_reconciled && self.can_replace(cx) {
+            self.stop_previous_writers(app, cx);
+        }
         let mut limits = Limits {
             wanted,
             upgrade: UpgradeLimits::of(app, wanted),
             is_updating: is_restart,
             has_moves: !self.moves.is_empty(),
-            waits_for_ends: app.is_resident() || app.is_single_instance(),
+            waits_for_ends: app.is_resident() || app.is_single_instance() || app.is_only_writer(),
             hold: self.approval_hold(cx.now),
             ..Limits::default()
         };
@@ -92,6 +99,9 @@ impl Service {
         }
         match self.kill_within(limits, app.kill_selection, cx) {
             Step::Launch(count) => self.missing = count,
+            Step::Refill(_) if is_rolling && self.cannot_refill(app, cx.shared) => {
+                self.missing = self.canaries().saturating_sub(self.tasks.count(is_new));
+            }
             Step::Refill(count) => {
                 self.missing = count;
                 self.is_refilling = true;
@@ -124,12 +134,12 @@ impl Service {
     /// The number of stopping tasks for which a deployment waits.
     fn awaited_ends(&self) -> usize {
         let is_ending = |class: Class| class.condition == Condition::Ending;
-        if !self.has_identity() {
+        if !self.has_identity() && !self.has_mounts() {
             return self.tasks.count(is_ending);
         }
         let ending = self.tasks.members(is_ending);
         ending
-            .filter(|task| !self.holds_number_in_absence(task))
+            .filter(|task| !self.holds_number_in_absence(task) && !is_absent_writer(task))
             .count()
     }
 
@@ -200,9 +210,14 @@ impl Service {
     }
 
     /// Whether a replacement could start. It cannot while a secret or its data is missing, or while
-    /// a reservation has yet to grow.
+    /// a reservation has yet to grow. Other writers of its named volumes do not count, because two
+    /// apps that exchange their volumes would wait for each other.
     fn can_replace(&self, cx: &Context<'_>) -> bool {
-        self.can_start(cx.shared) && self.undersized_reservations().is_empty()
+        let named = &cx.shared.named;
+        let mut active = self.active.iter();
+        self.has_prerequisites(cx.shared)
+            && active.all(|active| named.check_volumes(&active.app).is_ok())
+            && self.undersized_reservations().is_empty()
     }
 
     /// Returns a function that assigns tasks to groups. Tasks that are being killed have no group,

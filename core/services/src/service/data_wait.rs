@@ -45,6 +45,7 @@ impl DataHold {
                 Some((*since, text))
             }
             DataHold::Disputed { key, host, since } => {
+                let app = app.shown();
                 let text = format!(
                     "It starts no task until you choose its data: the volume {key} on {host}, \
                      found at {}, may be newer or older than its other ones. `tepui volumes \
@@ -77,12 +78,17 @@ impl Service {
         }
         let idle = self.next_volumes().into_iter();
         let unoffered = idle.filter(|(key, _)| !self.lacks_capacity(key));
-        unoffered.map(|(_, agent)| agent).collect()
+        let mut agents: Vec<Arc<Agent>> = unoffered.map(|(_, agent)| agent).collect();
+        if !self.mounting.is_cramped {
+            agents.extend(self.mounting.host.clone());
+        }
+        agents
     }
 
-    /// Whether the app has missing tasks that must be launched on existing, idle volumes.
+    /// Whether the app has missing tasks that must be launched on existing, idle volumes, or
+    /// beside named ones.
     pub fn awaits_volumes(&self) -> bool {
-        self.missing > 0 && self.reservations.idle().len() > 0
+        self.missing > 0 && (self.reservations.idle().len() > 0 || self.mounting.host.is_some())
     }
 
     /// Returns a warning if the app's data prevents a task from starting or being replaced: either
@@ -149,7 +155,7 @@ impl Service {
     /// Explains that the agent of a volume is absent. `advice` says how to continue without it.
     ///
     /// This is the text of the warning for an app that cannot run without the data on that agent.
-    fn explain_absence(agent: &Agent, absence: Absence, advice: &str) -> String {
+    pub fn explain_absence(agent: &Agent, absence: Absence, advice: &str) -> String {
         let since = Version(absence.since);
         let state = match absence.kind {
             AbsenceKind::Unreachable => format!("has been unreachable since {since}"),
@@ -166,7 +172,7 @@ impl Service {
     /// Returns advice on the commands that let the app run without the volume `key`.
     ///
     /// It ends the messages that tell users that the app waits for an unavailable volume.
-    pub(super) fn recovery_advice(&self, key: &str) -> String {
+    pub fn recovery_advice(&self, key: &str) -> String {
         // With several volumes, the command must specify which one to replace.
         let replace = match self.reservations().nth(1) {
             Some(_) => format!(" --replace {key}"),
@@ -175,7 +181,7 @@ impl Service {
         format!(
             "If the data is lost, restore a saved file with `tepui volumes restore {} FILE --agent \
              HOST{replace}`, or use `tepui volumes set-aside {key}` to start without that data.",
-            self.id
+            self.id.shown()
         )
     }
 }

@@ -71,6 +71,7 @@ impl Service {
     /// Whether abandoned tasks are replaced by the approved version. They are not during a pause,
     /// or if they have volumes, which that version may be unable to read.
     pub(super) fn replaces_abandoned(&self) -> bool {
-        !self.is_paused() && !self.is_resident()
+        let mut active = self.active.iter();
+        !self.is_paused() && !self.is_resident() && !active.any(|one| one.app.writes_named_volume())
     }
 }

@@ -14,7 +14,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use tepui_core::ids::{AgentId, TaskId, UpdateId};
-use tepui_core::model::{Offer, TaskState};
+use tepui_core::model::{NamedVolume, Offer, TaskState};
 use tepui_core::time::Time;
 use tepui_workload::{Agent, Census, Demand, Fit, Needs, Placement, Reason, Waiting};
 
@@ -38,9 +38,17 @@ pub(super) struct Queued {
 }
 
 impl Service {
-    /// Whether a new task may start: all its secrets exist, and no [`super::DataHold`] applies.
-    pub(super) fn can_start(&self, shared: &Shared) -> bool {
-        self.has_its_secrets(&shared.secrets) && self.data_hold.is_none()
+    /// Whether all the app's secrets exist, and neither a [`super::DataHold`] nor a procedure keeps
+    /// it stopped.
+    pub(super) fn has_prerequisites(&self, shared: &Shared) -> bool {
+        self.has_its_secrets(&shared.secrets)
+            && self.data_hold.is_none()
+            && self.held_by().is_none()
+    }
+
+    /// Whether a new task may start now.
+    fn can_start(&self, shared: &Shared) -> bool {
+        self.has_prerequisites(shared) && self.may_mount(shared)
     }
 
     /// Adds the app to the queue of apps that wait for offers, or removes it, and asks the master
@@ -50,6 +58,7 @@ impl Service {
     /// An app needs offers if tasks are missing, if it runs on every agent, if it looks for the
     /// volume of an unreachable task, or if a reservation must grow.
     pub(super) fn update_queue(&mut self, active: &Definition, cx: &mut Context<'_>) {
+        self.follow_volumes(&active.app, cx.shared);
         // `is_woken` says that offers which were declined before may fit now.
         let is_woken = core::mem::take(&mut self.is_woken);
         let is_every_agent = active.app.every_agent && active.app.instances > 0;
@@ -155,6 +164,9 @@ impl Service {
         } else {
             self.missing - on_volumes
         };
+        if active.app.is_only_writer() {
+            count = count.min(1);
+        }
         // Replacements for moved tasks go to their target agents first. All other tasks may go to
         // any agent that no task is leaving.
         let sources = self.move_sources();
@@ -174,6 +186,11 @@ impl Service {
         let count = count.saturating_sub(awaited);
         self.launch_on(&is_other, count, &active, &mut queued, cx);
         let has_acted = *cx.budget < before || is_enlarged;
+        if let Some(host) = &self.mounting.host
+            && offers.iter().any(|offer| offer.agent_id == host.id)
+        {
+            self.mounting.is_cramped = !has_acted && self.missing > 0;
+        }
         Service::track_shortage(&mut queued, !has_acted, cx);
         self.queued = Some(queued);
         self.note_offers_without_task(&active.app, offers, &cx.shared.pool);
@@ -221,7 +238,9 @@ impl Service {
         let pool = &mut cx.shared.pool;
         let placements = match cx.shared.prescribed.get_mut(&self.id) {
             // The simulator has prescribed the agents, regardless of the constraints.
-            Some(agents) if !agents.is_empty() => Some(pool.place_on(&demand, agents)),
+            Some(agents) if !agents.is_empty() && !definition.app.has_mounts() => {
+                Some(pool.place_on(&demand, agents))
+            }
             _ => outdated_census
                 .as_mut()
                 .or_else(|| self.census())
@@ -267,6 +286,7 @@ impl Service {
             return None;
         }
         let mut census = empty_census(&definition.app);
+        census.pin(self.mounting.host.as_ref().map(|host| host.id.clone()));
         let tasks = self.tasks.all().values();
         let counted = tasks.filter(|task| task.is_outdated && !task.is_inactive);
         for task in counted {
@@ -398,6 +418,13 @@ impl Service {
         } else {
             let mut spec = spec::task(&task, &cx.shared.config);
             spec.labels.extend(pins);
+            let named = &cx.shared.named;
+            let is_resolved = spec.resolve_mounts(&|mount| named.row(&mount.volume));
+            let is_there = |row: &NamedVolume| row.is_open && row.agent_id == task.agent.id;
+            assert!(
+                is_resolved && spec.mounted.iter().all(is_there),
+                "a task starts only beside its open volumes"
+            );
             names::add(&mut spec, app, number);
             if app.network.is_cluster() {
                 spec.join_cluster_network(cx.network.joining_network(&self.id));

@@ -5,7 +5,7 @@ use super::checks::why_killed;
 use super::uptime::min_uptime;
 use super::{Context, Service, Shared, Timer, record};
 use crate::api::{Event, KillCause, Task};
-use crate::definition::UnreachableStrategy;
+use crate::definition::{Access, UnreachableStrategy};
 use alloc::string::String;
 use alloc::sync::Arc;
 use core::time::Duration;
@@ -29,6 +29,7 @@ impl Service {
     pub(super) fn add_task(&mut self, task: Arc<Task>, now: Now, shared: &mut Shared) {
         let on_agent = shared.by_agent.entry(task.agent.id.clone()).or_default();
         on_agent.insert(task.id.clone());
+        shared.named.add_task(&task);
         self.set_deadline(&task, now, shared);
         self.tasks.insert(task);
     }
@@ -253,6 +254,7 @@ impl Service {
         cx.shared.timers.cancel(&Timer::Task(task_id.clone()));
         cx.shared.balancers.forget_task(task_id);
         cx.shared.evacuations.on_task_ended(task_id);
+        cx.shared.named.remove_task(&task);
         self.moves.on_task_ended(task_id);
         self.stop_checks(&task, cx.shared);
         if let Some(on_agent) = cx.shared.by_agent.get_mut(&task.agent.id) {
@@ -326,7 +328,7 @@ impl Service {
             TaskState::Running if task.awaits_min_uptime && task.is_up() => {
                 Some(min_uptime(&task.definition.app, &shared.config))
             }
-            _ => self.next_stage(task, now).map(|(_, after)| after),
+            _ => self.next_stage(task, now, shared).map(|(_, after)| after),
         };
         let timer = Timer::Task(task.id.clone());
         match after {
@@ -339,8 +341,17 @@ impl Service {
     /// unreachable strategy, it is first deactivated (a replacement starts) and later expunged
     /// (forgotten). A task that is no longer wanted is expunged at once. Returns `None` if the task
     /// is reachable, or is never replaced.
-    fn next_stage(&self, task: &Task, now: Now) -> Option<(Stage, Duration)> {
+    fn next_stage(&self, task: &Task, now: Now, shared: &Shared) -> Option<(Stage, Duration)> {
         let passed = elapsed(task.unreachable_since?, now);
+        if task.definition.app.has_mounts() {
+            match shared.named.current_access(task) {
+                // Its volumes were replaced, or it has ended with its agent's previous id.
+                None => return Some((Stage::Expunge, Duration::ZERO)),
+                Some(Access::Read) => {}
+                // Only its record keeps the next writer from starting when its agent returns.
+                Some(Access::Concurrent | Access::Exclusive) => return None,
+            }
+        }
         if self.holds_number_in_absence(task) {
             return None;
         }
@@ -392,7 +403,7 @@ impl Service {
             self.update(task_id, cx, |task| task.awaits_min_uptime = false);
             return;
         }
-        match self.next_stage(task, cx.now) {
+        match self.next_stage(task, cx.now, cx.shared) {
             Some((Stage::Deactivate, _)) => {
                 if let Some(task) = self.update(task_id, cx, |task| task.is_inactive = true) {
                     self.set_deadline(&task, cx.now, cx.shared);
@@ -425,7 +436,7 @@ impl Service {
         let app = &task.definition.app;
         // A task of an every-agent app cannot move to another agent, but it may be stopped anyway,
         // because that loses no data.
-        let can_move = !app.is_resident() && !app.every_agent;
+        let can_move = !app.is_bound_to_host() && !app.every_agent;
         let loses_nothing = app.every_agent;
         // A move that a user requested also sets `is_evacuating`, so do not clear that flag while
         // such a move is in progress.

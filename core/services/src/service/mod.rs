@@ -12,6 +12,7 @@ mod context;
 mod converge;
 mod crash_loop;
 mod data_wait;
+mod directory;
 mod drain;
 mod evacuation;
 mod every_agent;
@@ -19,6 +20,7 @@ mod held;
 mod identity;
 mod launch;
 mod lifecycle;
+mod mounts;
 mod moves;
 mod names;
 mod placement;
@@ -39,6 +41,7 @@ mod why;
 pub use approval::Unapproved;
 pub use context::{Context, NetworkAccess, Shared, Timer, VolumeHosts};
 pub use data_wait::DataHold;
+pub use directory::{Gate, MountWait, MountingTask, NamedVolumes, Site, VolumeStatus};
 pub use drain::{Balancers, NETWORK_BALANCER};
 pub use evacuation::OpenEvacuation;
 pub use pod::outlines;
@@ -49,7 +52,7 @@ pub use record::{
 };
 pub use rollout::{RolloutPlan, Verdict};
 pub use spec::{needs, spare_needs};
-pub use volumes::{Detached, Past};
+pub use volumes::{Detached, Past, named_needs};
 
 use crate::api::{ActionKind, Event, FailedDeployment, Failure, Task};
 use crate::definition::{Definition, PathId, Version};
@@ -123,6 +126,7 @@ pub struct Service {
     #[serde(default)]
     data_hold: Option<DataHold>,
     numbers: identity::Numbers,
+    mounting: mounts::Mounting,
 }
 
 impl Service {
@@ -155,6 +159,7 @@ impl Service {
             resize: resize::ResizeState::default(),
             data_hold: None,
             numbers: identity::Numbers::default(),
+            mounting: mounts::Mounting::default(),
         }
     }
 
@@ -388,7 +393,9 @@ impl Service {
             let census = self.tasks.build_census(&self.active.as_ref()?.app);
             agents.iter().for_each(|agent| census.add(agent));
         }
-        self.tasks.census_mut()
+        let census = self.tasks.census_mut()?;
+        census.pin(self.mounting.host.as_ref().map(|host| host.id.clone()));
+        Some(census)
     }
 
     /// Changes a task and stores it. Returns the changed task, or `None` if the app has no such
@@ -416,6 +423,8 @@ impl Service {
         self.dequeue(cx.shared);
         cx.shared.timers.cancel(&Timer::Delay(self.id.clone()));
         record::delete_service(&self.id, cx.step);
-        cx.emit(Event::AppTerminated(self.id.clone()));
+        if !self.id.is_named_volume() {
+            cx.emit(Event::AppTerminated(self.id.clone()));
+        }
     }
 }

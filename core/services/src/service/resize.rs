@@ -294,7 +294,7 @@ impl Service {
     }
 
     /// Whether the agent of a reservation lacked the resources to grow it, at the last attempt.
-    pub(super) fn lacks_capacity(&self, key: &str) -> bool {
+    pub fn lacks_capacity(&self, key: &str) -> bool {
         self.resize.cramped.contains(key)
     }
 

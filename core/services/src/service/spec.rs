@@ -128,7 +128,7 @@ impl Config {
     #[must_use]
     pub fn kill_grace(&self, app: &App) -> Option<Duration> {
         let has_image = app.image().is_some();
-        let default = self.defaults.kill_grace(app.is_resident(), has_image);
+        let default = self.defaults.kill_grace(app.is_bound_to_host(), has_image);
         app.kill_grace.or(default)
     }
 }

@@ -84,6 +84,8 @@ impl Service {
             explanation.sentence = wait.text;
         } else if let Some(why) = self.why_volume_is_held() {
             explanation.sentence = why;
+        } else if let Some(why) = self.why_not_mounting(shared) {
+            explanation.sentence = why;
         } else if let Some(why) = self.why_no_secret(shared) {
             explanation.sentence = why;
         } else if !delay_left.is_zero() {

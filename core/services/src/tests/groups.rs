@@ -10,6 +10,7 @@ fn group(id: &str, apps: &[App], groups: Vec<GroupUpdate>, needs: &[&str]) -> Gr
         dependencies: Some(needs.iter().map(|text| path(text)).collect()),
         pods: None,
         enforce_role: None,
+        volumes: None,
     }
 }
 

@@ -17,6 +17,7 @@ mod health;
 mod hosts;
 mod ingress;
 mod min_uptime;
+mod named;
 mod network;
 mod network_hosts;
 mod pod_checks;

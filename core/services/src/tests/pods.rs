@@ -219,6 +219,7 @@ fn an_id_keeps_its_kind_and_a_list_of_apps_removes_no_pod() {
             dependencies: None,
             pods,
             enforce_role: None,
+            volumes: None,
         };
         let mode = Mode::Put;
         bench.change(Change::Group { group, mode });

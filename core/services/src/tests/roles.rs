@@ -73,6 +73,7 @@ fn enforcement_applies_to_new_apps_and_a_new_role_replaces_tasks() {
             dependencies: None,
             pods: None,
             enforce_role: Some(true),
+            volumes: None,
         },
         mode: Mode::Put,
     };
@@ -108,6 +109,7 @@ fn a_rollback_undoes_a_change_of_role_in_a_group_that_enforces_it() {
         dependencies: None,
         pods: None,
         enforce_role: Some(true),
+        volumes: None,
     };
     bench.change(Change::Group {
         group,
@@ -131,6 +133,7 @@ fn a_rollback_of_a_removal_restores_the_enforcement() {
         dependencies: None,
         pods: None,
         enforce_role: Some(true),
+        volumes: None,
     };
     let mode = Mode::Update;
     bench.change(Change::Group { group, mode });

@@ -3,6 +3,7 @@
 use super::*;
 use crate::keys::{CALLBACKS, DEPLOYMENT};
 use alloc::collections::{BTreeMap, BTreeSet};
+use tepui_core::model::VolumeDirectory;
 use tepui_core::resources::Role;
 use tepui_core::wire;
 use tepui_schema::Tracer;
@@ -32,6 +33,7 @@ fn the_schema_only_grows() {
     routing::trace(&mut tracer);
     crate::volumes::trace_backups(&mut tracer);
     crate::procedures::trace(&mut tracer);
+    tracer.trace::<VolumeDirectory>(VolumeDirectory::KEY);
     assert_eq!(keys::HOST_SERVICES, tepui_core::model::HostServices::KEY);
     let schema = tracer.schema(Some(wire::VERSION));
     let text = schema.to_string();
@@ -54,9 +56,9 @@ fn a_deployment_continues_with_or_without_the_field_that_some_builds_had() {
         let (_, stored) = entries
             .find(|(key, _)| key.starts_with(DEPLOYMENT))
             .unwrap();
-        // Replace the record's end, from `is_rollback` (its second-to-last byte) on. Then correct
+        // Replace the record's end, from `is_rollback` (its third-to-last byte) on. Then correct
         // the record's length, which is the byte after the format version.
-        let mut bytes = [&stored[..stored.len() - 2], is_rollback].concat();
+        let mut bytes = [&stored[..stored.len() - 3], is_rollback].concat();
         assert_eq!(usize::from(stored[2]), stored.len() - 3);
         bytes[2] = (bytes.len() - 3) as u8;
         *stored = bytes.into();

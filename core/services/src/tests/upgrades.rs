@@ -283,6 +283,7 @@ fn a_forced_change_keeps_the_new_tasks_of_the_upgrade_that_it_continues() {
         dependencies: None,
         pods: None,
         enforce_role: None,
+        volumes: None,
     };
     let mode = Mode::Put;
     bench

@@ -104,6 +104,10 @@ impl Volumes {
             let message = format!("All volumes must have the app, role, paths and types of {id}.");
             return Err(volume_error(message));
         }
+        if id.is_named_volume() && volumes.len() > 1 {
+            let message = format!("{} is one volume: name one copy of it.", id.shown());
+            return Err(volume_error(message));
+        }
         let attached = apps.attached_keys(id);
         if let Some(key) = replace.difference(&attached).next() {
             return Err(volume_error(format!("{key} is not a volume of {id}.")));
@@ -261,6 +265,10 @@ impl Volumes {
     fn keep_indefinitely(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) {
         if let Some(kept) = self.kept.get_mut(key) {
             kept.is_undecided = false;
+            if kept.app.is_named_volume() {
+                // An unused volume that a user has decided against does not return by itself.
+                kept.state = VolumeState::Replaced;
+            }
         }
         self.set_retention(key, Retention::Indefinite, turn);
         if let Some(mut stray) = self.strays.get(key).cloned() {
@@ -347,6 +355,7 @@ impl Volumes {
                 stopped_at: None,
                 sizes: sizes_for(key, &stray, &definition.app).unwrap_or_default(),
                 has_volumes: true,
+                is_blank: false,
             };
             Detached {
                 agent: stray.agent,
@@ -389,6 +398,9 @@ impl Volumes {
     pub(super) fn set_aside(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) -> Result<(), Error> {
         let missing = || Error::NoVolume(key.as_ref().into());
         let id = PathId::of_volume(key).ok_or_else(missing)?;
+        if id.is_named_volume() {
+            turn.apps().check_set_aside(&id, key)?;
+        }
         if turn.apps().attached_keys(&id).contains(key) {
             if let Some(task) = turn.apps().services[&id].task_on(key)
                 && task.unreachable_since.is_none()

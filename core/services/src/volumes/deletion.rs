@@ -207,6 +207,9 @@ impl Volumes {
         let id = PathId::of_volume(key).ok_or_else(missing)?;
         self.recorded_agent_id(key, turn.apps())
             .ok_or_else(missing)?;
+        if id.is_named_volume() {
+            turn.apps().check_wipe(&id, key)?;
+        }
         if turn.apps().attached_agent(key).is_some()
             && let Some(task) = turn.apps().services[&id].task_on(key)
         {
@@ -250,6 +253,13 @@ impl Volumes {
         let Some(record) = self.deletions.orders.get(key) else {
             return;
         };
+        // Unlike an app's own volume, a named one is offered while tasks use it.
+        if turn.apps().may_be_mounted(key) {
+            return turn
+                .host
+                .pool()
+                .wake_at(turn.now.mono + Duration::from_secs(1));
+        }
         // The cause is part of the id because the masters' timeline shows it.
         let cause = record.deletion.cause.name();
         let id = format!("{cause}.{}", turn.host.random_id());
@@ -350,6 +360,9 @@ impl Volumes {
             deletions.pending.remove(key);
             deletions.forget_sent(key);
             turn.step.delete(keys::key(DELETION, key));
+            if PathId::is_about_named_volume(key) {
+                turn.converge_app_of(key);
+            }
         }
         self.remove_stray(key, turn);
         self.timers.cancel(&Timer::Forget(Arc::clone(key)));

@@ -1,12 +1,13 @@
 //! Everything that enters or leaves [`Volumes`].
 
+use super::named::named_volume_of;
 use super::{Volumes, hosts::Hosts};
 use crate::api::{
     Answer, BackupRequest, DeletionCause, Deployment, Event, Output, Reply, Task, VolumeSet,
 };
 use crate::catalog::Catalog;
-use crate::definition::{App, BackupPolicy, PathId, Version};
-use crate::service::{DataHold, Detached, Service};
+use crate::definition::{App, BackupPolicy, Definition, PathId, Version};
+use crate::service::{DataHold, Detached, NamedVolumes, Service};
 use crate::{Config, Writes};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -27,6 +28,10 @@ pub enum Input<'a> {
     StepBegins,
     /// [`Volumes::deadline`] has passed. Each such input fires one timer.
     Timeout,
+    /// This is a new leader's first step.
+    Elected,
+    /// The master has lost this agent.
+    AgentLost(&'a AgentId),
     /// The scheduler has subscribed to a master.
     Subscribed,
     /// Offers have arrived, and no task was placed on them yet.
@@ -51,6 +56,11 @@ pub enum Input<'a> {
     Removing(&'a Deployment),
     /// A change that may create apps is about to be committed. It is no rollback.
     Creating(&'a Deployment),
+    /// The change with this version, which is about to be committed, removes this named volume, or
+    /// replaces this app's own volumes by named ones.
+    Leaving(&'a Definition, Version),
+    /// A committed change has added this named volume.
+    Defined(&'a PathId),
     /// The change with this version was rolled back, and its removed apps exist again.
     RolledBack(Version),
     /// A [`crate::Change::Attach`] was committed, or a procedure swaps a spare in.
@@ -100,7 +110,8 @@ pub enum Order<'a> {
     ConvergeAll,
     /// Set or clear the reason for which the app must not launch tasks.
     Hold(&'a PathId, Option<DataHold>),
-    /// Kill the app's task on this volume, if there is one.
+    /// Kill the app's task on this volume, if there is one. For a named volume, kill the tasks of
+    /// all apps that mount it.
     KillTaskOn(&'a PathId, &'a Arc<str>),
     /// Give a volume to the app, for the instance with this number if that has no volume.
     Attach {
@@ -163,6 +174,7 @@ pub struct Apps<'a> {
     pub config: &'a Config,
     pub pool: &'a Pool,
     pub kills: &'a Kills,
+    pub named: &'a NamedVolumes,
     pub term: u64,
     pub is_reconciled: bool,
 }
@@ -200,6 +212,9 @@ impl<'a> Apps<'a> {
     }
 
     pub fn has_task_on(self, key: &Arc<str>) -> bool {
+        if let Some(id) = named_volume_of(key) {
+            return self.is_mounted(&id, key);
+        }
         let service = self.user_of(key);
         service.is_some_and(|service| service.task_on(key).is_some())
     }
@@ -212,7 +227,7 @@ impl<'a> Apps<'a> {
     }
 
     /// Returns the role of the app's group if the app uses it, and the scheduler's role otherwise.
-    pub(super) fn role_of(self, app: Option<&App>) -> Role {
+    pub fn role_of(self, app: Option<&App>) -> Role {
         let own = app.and_then(App::group_role);
         own.unwrap_or(&self.config.role).clone()
     }
@@ -282,6 +297,8 @@ impl Volumes {
                 Some(Timer::Search) => self.on_search_timer(turn),
                 None => {}
             },
+            Input::Elected => self.merge_records_of_earlier_release(turn),
+            Input::AgentLost(agent_id) => self.probe_host_of_named_volumes(agent_id, turn),
             Input::Subscribed => self.forget_sent_deletions(),
             Input::Offers(offers) => self.review_reservations(offers, turn),
             Input::Placing => self.create_spares(turn),
@@ -307,6 +324,8 @@ impl Volumes {
                     self.delete_attached_volumes(&app.id, turn);
                 }
             }
+            Input::Leaving(definition, since) => self.keep_without_expiry(definition, since, turn),
+            Input::Defined(id) => self.return_unused(id, turn),
             Input::RolledBack(version) => {
                 for key in self.kept_since(version) {
                     self.attach(&key, turn);

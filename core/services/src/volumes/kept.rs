@@ -117,7 +117,7 @@ pub fn restore(
             let end = restored_deadline(now, kept.until);
             timers.set(Timer::Kept(key.into()), end);
         }
-        if kept.may_be_lost() {
+        if kept.may_be_lost() || kept.agent.is_none() {
             timers.set(Timer::Hosts, now.mono);
         }
         all.insert(key.into(), kept);
@@ -157,16 +157,21 @@ impl Volumes {
         turn.order(Order::Sweep);
         if kept.may_be_lost() {
             self.watch_host_of_replaced(key, turn);
+        } else if kept.agent.is_none() {
+            self.watch_host_of_spare(turn.now);
         }
         self.put_kept(key, kept, turn);
     }
 
-    /// Returns the agents whose state decides whether a replaced volume expires. They must be
-    /// probed, because no status reports the loss of an agent without tasks.
+    /// Returns the agents whose state decides whether a replaced volume expires, or whether a spare
+    /// can still be created. They must be probed, because no status reports the loss of an agent
+    /// without tasks.
     pub(super) fn agents_of_unseen_volumes(&self, now: Wall) -> impl Iterator<Item = &AgentId> {
         self.kept
             .values()
-            .filter(move |kept| kept.may_be_lost() && !kept.is_overdue(now))
+            .filter(move |kept| {
+                kept.agent.is_none() || (kept.may_be_lost() && !kept.is_overdue(now))
+            })
             .map(|kept| &kept.agent_id)
     }
 
@@ -322,7 +327,9 @@ impl Volumes {
     /// Returns the keys of the volumes whose apps were removed by the change with this version.
     pub(super) fn kept_since(&self, version: Version) -> Vec<Arc<str>> {
         let all = self.kept.iter();
-        let left = all.filter(|(_, kept)| kept.state == VolumeState::Kept && kept.since == version);
+        let left = all.filter(|(_, kept)| {
+            kept.state == VolumeState::Kept && kept.since == version && !kept.app.is_named_volume()
+        });
         left.map(|(key, _)| Arc::clone(key)).collect()
     }
 
@@ -346,9 +353,21 @@ impl Volumes {
             return Err(volume_error(format!("{id} has no persistent volume.")));
         }
         self.check_spares(1)?;
+        Ok(self.request_spare(id, definition.version, agent_id, time, turn))
+    }
+
+    /// Records a spare for the archived definition with this version, without any check.
+    pub(super) fn request_spare(
+        &mut self,
+        id: &PathId,
+        version: Version,
+        agent_id: AgentId,
+        time: Duration,
+        turn: &mut Turn<'_>,
+    ) -> Arc<str> {
         let kept = Kept {
             app: id.clone(),
-            version: definition.version,
+            version,
             state: VolumeState::Spare,
             agent_id,
             agent: None,
@@ -364,7 +383,7 @@ impl Volumes {
         let key = format!("{}.{}", id.flat(), turn.host.random_id());
         let key: Arc<str> = key.into();
         self.add_kept(&key, kept, time, turn);
-        Ok(key)
+        key
     }
 
     /// Fails unless `count` further spares are within the limit.

@@ -22,6 +22,8 @@
 //! |---|---|
 //! | [`interface`] | inputs, outputs and the view of the apps |
 //! | [`kept`] | volumes of removed apps, replaced volumes, and spares |
+//! | [`named`] | named volumes that leave the definition and return, and their tasks |
+//! | [`spares`] | the spares of named volumes that are not defined |
 //! | [`stray`] | volumes without a stored definition |
 //! | [`attach`] | requests that attach volumes to an app, or detach them |
 //! | [`deletion`] | deletions, until the agent has carried them out |
@@ -37,8 +39,10 @@ mod deletion;
 mod hosts;
 mod interface;
 mod kept;
+mod named;
 mod reclaim;
 mod rescue;
+mod spares;
 mod stray;
 mod views;
 

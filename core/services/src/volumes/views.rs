@@ -10,6 +10,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use tepui_core::ids::TaskId;
 use tepui_core::time::Wall;
 
 impl Volumes {
@@ -29,7 +30,7 @@ impl Volumes {
                     state: VolumeState::Attached,
                     agent_id: agent.id.clone(),
                     agent: Some(Arc::clone(agent)),
-                    task_id: task.map(|task| task.id.clone()),
+                    task_id: task_on(id, key, apps),
                     kept: None,
                     retention: Retention::Indefinite,
                     absence: hosts.absence(&agent.id),
@@ -37,8 +38,6 @@ impl Volumes {
             }
         }
         for (key, kept) in &self.kept {
-            let service = apps.services.get(&kept.app);
-            let task = service.and_then(|service| service.task_on(key));
             let definition = apps.catalog.archive.get(&kept.app, kept.version);
             views.extend(definition.map(|definition| VolumeView {
                 key: Arc::clone(key),
@@ -48,7 +47,7 @@ impl Volumes {
                 state: kept.state,
                 agent_id: kept.agent_id.clone(),
                 agent: kept.agent.clone(),
-                task_id: task.map(|task| task.id.clone()),
+                task_id: task_on(&kept.app, key, apps),
                 kept: Some((kept.since.0, kept.until)),
                 retention: kept.retention,
                 absence: hosts.absence(&kept.agent_id),
@@ -83,9 +82,10 @@ impl Volumes {
         let mut warnings = Vec::new();
         for id in apps.services.keys() {
             warnings.extend(self.data_wait(id, apps));
+            warnings.extend(Volumes::cannot_grow(id, apps));
         }
-        let waiting: BTreeSet<PathId> =
-            warnings.iter().map(|warning| warning.app.clone()).collect();
+        let of_apps = warnings.iter().filter(|one| !one.app.is_named_volume());
+        let waiting: BTreeSet<PathId> = of_apps.map(|warning| warning.app.clone()).collect();
         // Also check the apps with a volume that two agents offer (a duplicate), that has no stored
         // definition (a stray), or that is not attached (kept).
         let duplicates = self.hosts.duplicates().map(|(key, _)| key);
@@ -109,7 +109,8 @@ impl Volumes {
     pub fn data_wait(&self, id: &PathId, apps: Apps<'_>) -> Option<DataWarning> {
         let restore_advice = |key: &str| self.restore_advice(id, key, apps);
         let service = apps.services.get(id)?;
-        service.data_wait(self, &restore_advice)
+        let own = service.data_wait(self, &restore_advice);
+        own.or_else(|| self.wait_for_mounts(service, apps))
     }
 
     /// Returns the first warning about the volumes of an app, if it has persistent volumes. The
@@ -120,6 +121,7 @@ impl Volumes {
             return None;
         }
         let first = self.conflicts(id, apps).into_iter().next();
+        let first = first.or_else(|| Volumes::cannot_grow(id, apps));
         first.map(|warning| warning.text)
     }
 
@@ -204,6 +206,28 @@ impl Volumes {
         }
         found
     }
+}
+
+/// The task that uses the volume `key` of the app or named volume `id`, or one of those that do.
+fn task_on(id: &PathId, key: &Arc<str>, apps: Apps<'_>) -> Option<TaskId> {
+    if !id.is_named_volume() {
+        return Some(apps.services.get(id)?.task_on(key)?.id.clone());
+    }
+    if !apps.is_mounted(id, key) {
+        return None;
+    }
+    let name = id.shown();
+    if let Some((task_id, _)) = apps.named.tasks(&name).next() {
+        return Some(task_id.clone());
+    }
+    Some(
+        apps.named
+            .foreign_users(&name)?
+            .tasks
+            .first()?
+            .task_id
+            .clone(),
+    )
 }
 
 /// The warning for a volume that may have newer data than its replacement.

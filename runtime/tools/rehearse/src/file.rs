@@ -38,6 +38,7 @@ fn written_group(group: &GroupUpdate) -> Value {
         dependencies,
         pods,
         enforce_role,
+        volumes: _,
     } = group;
     let members = |list: &Vec<App>| Value::from_iter(list.iter().map(tepui_formats::write_app));
     json!({

@@ -29,6 +29,7 @@ fn group(id: &str, apps: Vec<App>, groups: Vec<GroupUpdate>) -> GroupUpdate {
         dependencies: Some(Vec::new()),
         pods: None,
         enforce_role: None,
+        volumes: None,
     }
 }
 

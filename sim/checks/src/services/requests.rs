@@ -234,6 +234,7 @@ impl Requests {
             dependencies: None,
             pods: Some(pods),
             enforce_role: None,
+            volumes: None,
         };
         let mode = Mode::Put;
         Change::Group { group, mode }

@@ -211,6 +211,7 @@ fn group(json: &Field<'_>, own: PathId, listed: &BTreeSet<PathId>) -> GroupUpdat
         enforce_role: Some(json.at("enforceRole"))
             .filter(|one| !one.is_empty())
             .and_then(|one| one.flag()),
+        volumes: None,
         id: own,
     }
 }

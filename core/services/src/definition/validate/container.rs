@@ -13,7 +13,7 @@ use tepui_workload::{
 
 const VOLUMES_MAX: usize = 100;
 /// The maximum size of a persistent volume, in MiB: one pebibyte.
-const VOLUME_MIB_MAX: u64 = 1 << 30;
+pub(super) const VOLUME_MIB_MAX: u64 = 1 << 30;
 
 impl Rules<'_> {
     /// Validates the app's container, if it has one: its image, the settings that only one type of
@@ -173,6 +173,10 @@ impl Rules<'_> {
     /// Such apps are called *resident*.
     pub(super) fn residency(&mut self, before: Option<&App>) {
         let app = self.app;
+        if app.has_mounts() {
+            // Named volumes may replace the app's own, which are then kept.
+            return;
+        }
         if let Some(before) = before.filter(|before| before.is_resident() || app.is_resident()) {
             self.same_reservation(before);
             self.require(

@@ -5,6 +5,7 @@ mod backup;
 mod checks;
 mod container;
 mod launch;
+mod mounts;
 mod naming;
 mod network;
 mod pod;
@@ -78,6 +79,7 @@ impl App {
         rules.routing();
         rules.naming();
         rules.container();
+        rules.mounts();
         rules.secrets();
         rules.residency(before);
         rules.disk_constraints(before);

@@ -51,6 +51,7 @@ impl Service {
             stopped_at,
             sizes,
             has_volumes: reservation.has_run,
+            is_blank: reservation.is_blank,
         };
         Some(Detached {
             agent: reservation.agent,
@@ -79,6 +80,7 @@ impl Service {
             stopped_at: past.stopped_at.unwrap_or_default(),
             is_unverified: false,
             existing: None,
+            is_blank: past.is_blank,
         };
         cx.shared.pool.count_volume(&reservation.agent.id);
         self.reservations.restore(Arc::clone(key), reservation);

@@ -58,7 +58,11 @@ impl Service {
             self.move_to_new_agent_id(key, agent_id, cx);
         }
         self.confirm(key, cx);
-        self.trim_reservation(key, agent_id, cx);
+        if self.id.is_named_volume() {
+            self.maintain_named_volume(key, agent_id, cx);
+        } else {
+            self.trim_reservation(key, agent_id, cx);
+        }
     }
 
     /// Marks the reservation `key` as confirmed to exist on its agent, and stores that change. The

@@ -7,8 +7,11 @@
 mod attach;
 mod confirm;
 mod held;
+mod named;
 mod stopped;
 mod tasks;
+
+pub use named::named_needs;
 
 use super::{Context, Service, Shared, Timer};
 use crate::api::Task;
@@ -54,6 +57,9 @@ pub(super) struct Reservation {
     /// further volumes since, which the next launch creates. `None` stands for those in `sizes`.
     #[serde(default)]
     existing: Option<u32>,
+    /// See [`Past::is_blank`].
+    #[serde(default)]
+    is_blank: bool,
 }
 
 /// The sort key by which idle reservations are reused. Those stopped by a scale-down come last, the
@@ -85,6 +91,10 @@ pub struct Past {
     /// Whether the volumes were created. They are then never created again.
     #[serde(default)]
     pub has_volumes: bool,
+    /// Whether this is a named volume that was created empty, and that no task is known to have
+    /// mounted for writing.
+    #[serde(default)]
+    pub is_blank: bool,
 }
 
 /// A reservation that is being detached from an app, or attached to one.

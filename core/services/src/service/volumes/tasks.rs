@@ -129,6 +129,7 @@ impl Service {
             stopped_at: Wall::default(),
             is_unverified: false,
             existing: None,
+            is_blank: false,
         };
         let entry = self.reservations.all.entry(Arc::clone(key));
         let reservation = entry.or_insert_with(new);

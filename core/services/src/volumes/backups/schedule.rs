@@ -70,9 +70,11 @@ impl Volumes {
         }
         let keys = turn.apps().attached_keys(id);
         if keys.is_empty() {
-            return Err(volume_error(format!("{id} has no volume to back up.")));
+            let message = format!("{} has no volume to back up.", id.shown());
+            return Err(volume_error(message));
         }
         if self.hold_of_volumes(id).is_some() {
+            let id = id.shown();
             let message = format!("It is not decided which data {id} uses: see `tepui why {id}`.");
             return Err(volume_error(message));
         }
@@ -131,8 +133,15 @@ impl Volumes {
         let Some(policy) = apps.backup_policy(&id) else {
             return false;
         };
-        let task = apps.services.get(&id).and_then(|one| one.task_on(key));
-        if !task.is_some_and(|task| task.is_ready() && task.kill.is_none()) {
+        let task = apps.task_for_command(&id, key);
+        let is_ready = task.is_some_and(|task| task.is_ready() && task.kill.is_none());
+        let is_active = if id.is_named_volume() {
+            // Without a task the command is not needed, and without its app the attempt fails.
+            apps.is_in_use(&id) && (is_ready || task.is_none())
+        } else {
+            is_ready
+        };
+        if !is_active {
             return false;
         }
         if let Some(failure) = &schedule.failure
@@ -157,6 +166,12 @@ impl Volumes {
         })
     }
 
+    /// Whether an attempt to back up this volume is in progress.
+    pub fn is_backing_up(&self, key: &str) -> bool {
+        let mut copies = self.backups.copies.values();
+        copies.any(|copy| *copy.label.volume == *key)
+    }
+
     fn start_backup(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) {
         let Some(id) = PathId::of_volume(key) else {
             return;
@@ -172,13 +187,27 @@ impl Volumes {
         // could then read the volume before the first, and its older data would count as newer.
         let mut copies = backups.copies.values();
         let is_busy = copies.any(|one| one.source.id == source.id || one.label.volume == *key);
-        if is_busy || self.hold_of_volumes(&id).is_some() {
+        let is_being_created = id.is_named_volume() && !turn.apps().services[&id].exists(key);
+        if is_busy || is_being_created || self.hold_of_volumes(&id).is_some() {
+            return;
+        }
+        // A conversion may have emptied a held volume, and that must not become its newest backup.
+        let service = &turn.apps().services[&id];
+        if service.held_by().is_some() || service.held_volumes().contains_key(key) {
             return;
         }
         let schedule = &backups.schedules[key];
         let is_manual = schedule.is_requested;
         if backups.records.len() >= BACKUPS_MAX {
             let why = format!("the scheduler has {BACKUPS_MAX} backups: wipe some");
+            return self.record_backup_failure(key, is_manual, &why, None, turn);
+        }
+        if id.is_named_volume()
+            && let Some(app) = definition.app.backup_app()
+            && turn.apps().named.has_writer(&id.shown())
+            && turn.apps().task_for_command(&id, key).is_none()
+        {
+            let why = format!("its command needs a task of {app} that mounts the volume");
             return self.record_backup_failure(key, is_manual, &why, None, turn);
         }
         let avoided = schedule
@@ -194,7 +223,7 @@ impl Volumes {
         let serial = next.max(u64::try_from(turn.now.wall.0).unwrap_or(0));
         // The volume of a stopped instance is consistent without the command.
         let mut command = None;
-        if let Some(task) = turn.apps().services[&id].task_on(key)
+        if let Some(task) = turn.apps().task_for_command(&id, key)
             && let Some(policy) = &definition.app.backup
             && let Some(text) = &policy.command
         {
@@ -221,7 +250,7 @@ impl Volumes {
             role: turn.apps().role_of(Some(&definition.app)),
             volumes,
             command,
-            is_live: turn.apps().services[&id].task_on(key).is_some(),
+            is_live: turn.apps().has_task_on(key),
             is_manual,
         };
         let backups = &mut self.backups;

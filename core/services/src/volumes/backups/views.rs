@@ -127,6 +127,7 @@ impl Volumes {
         apps: Apps<'_>,
     ) -> Option<String> {
         let backup = self.backup_for_restore(id, key, apps)?;
+        let id = id.shown();
         Some(format!(
             "If the data is lost, `tepui volumes restore {id}` starts the app from its newest \
              backup, of {} on {}. `tepui volumes set-aside {key}` starts it without that data.",
@@ -169,7 +170,13 @@ impl Volumes {
         let app = PathId::of_volume(key)?;
         let policy = apps.backup_policy(&app)?;
         // A stopped instance writes nothing, and one that cannot start is reported for that.
-        apps.services.get(&app)?.task_on(key)?;
+        if app.is_named_volume() {
+            if !apps.is_in_use(&app) {
+                return None;
+            }
+        } else {
+            apps.services.get(&app)?.task_on(key)?;
+        }
         let backups = &self.backups;
         let usable = backups.of_volume(key).filter(|backup| {
             let availability = backups.stores.availability(backup);
@@ -197,7 +204,8 @@ impl Volumes {
             let why = failure.why.trim_end_matches('.');
             text.push_str(&format!(" The last attempt failed: {why}."));
         }
-        text.push_str(&format!(" `tepui volumes backup {app}` tries again."));
+        let name = app.shown();
+        text.push_str(&format!(" `tepui volumes backup {name}` tries again."));
         Some(DataWarning {
             app,
             is_critical: false,

@@ -5,7 +5,7 @@ mod records;
 pub use records::{Hosts, is_same_host};
 
 use super::{Order, Timer, Turn, Volumes};
-use crate::api::{Absence, AbsenceKind, Retention, Task};
+use crate::api::{Absence, AbsenceKind, Retention, Task, VolumeState};
 use crate::definition::PathId;
 use crate::service::Service;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -47,6 +47,11 @@ impl Volumes {
         }
     }
 
+    /// Starts probing the agent of a requested spare, unless an offer shows the spare soon.
+    pub(super) fn watch_host_of_spare(&mut self, now: Now) {
+        self.plan_probes(PROBE_INTERVAL, now);
+    }
+
     /// Starts probing the agent of a volume that has just been replaced.
     pub(super) fn watch_host_of_replaced(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) {
         // An agent without a task may be absent already, because no status has reported that.
@@ -75,11 +80,11 @@ impl Volumes {
             .is_some_and(|previous| !is_same_host(previous, agent));
         // An unattached ("kept") volume that waits to expire counts as used, because rolling back
         // the removal of its app reattaches it without checking its host. So does one that a
-        // warning advises users to undelete.
-        let is_timed = self
-            .kept
-            .get(key)
-            .is_some_and(|kept| kept.retention == Retention::Timed || kept.awaits_decision());
+        // warning advises users to undelete, and an unused named volume.
+        let is_timed = self.kept.get(key).is_some_and(|kept| {
+            let is_unused = kept.state == VolumeState::Kept && kept.app.is_named_volume();
+            kept.retention == Retention::Timed || kept.awaits_decision() || is_unused
+        });
         let is_used = turn.apps().attached_agent(key).is_some() || is_timed;
         let hosts = &mut self.hosts;
         let is_successor = match hosts.absence(home).map(|absence| absence.kind) {
@@ -141,6 +146,19 @@ impl Volumes {
         self.plan_probes(PROBE_INTERVAL, turn.now);
     }
 
+    /// Queries the state of a lost agent with named volumes. They may have no task whose status
+    /// would report it, and jobs need them as soon as their host returns under a new id.
+    pub(super) fn probe_host_of_named_volumes(&mut self, agent_id: &AgentId, turn: &mut Turn<'_>) {
+        let apps = turn.apps();
+        let statuses = apps.named.statuses().values();
+        let mut sites = statuses.filter_map(|status| status.site.as_ref());
+        if sites.any(|site| site.agent.id == *agent_id) {
+            let probe = self.hosts.probe(agent_id, apps.term);
+            let tasks = alloc::vec![(probe, Some(agent_id.clone()))];
+            turn.step.call(Call::Reconcile { tasks });
+        }
+    }
+
     /// Handles the master's answer to a probe: a made-up task that was reconciled to learn the
     /// state of an agent with volumes. Records the agent as absent or as registered. Ignores the
     /// answer to an earlier probe.
@@ -197,9 +215,10 @@ impl Volumes {
         status: &TaskStatus,
         turn: &mut Turn<'_>,
     ) {
-        let Some(key) = &task.reservation else {
+        let key = task.reservation.as_ref();
+        if key.is_none() && !task.definition.app.has_mounts() {
             return;
-        };
+        }
         let agent_id = &task.agent.id;
         match status.state {
             TaskState::Unreachable => {
@@ -210,6 +229,8 @@ impl Volumes {
             }
             TaskState::GoneByOperator => {
                 self.record_absence(agent_id, AbsenceKind::Gone, status, turn);
+                // A named volume is never replaced by an empty one without an order.
+                let Some(key) = key else { return };
                 // If the volume's record was restored from a backup and is not verified yet, the
                 // agent id that is gone may be only the previous id of a host that is still in the
                 // cluster.
@@ -223,8 +244,10 @@ impl Volumes {
             }
             TaskState::Running => {
                 self.hosts.set_present(agent_id, turn.step);
-                // A task runs on the volume, so the record from the backup is still correct.
-                turn.order(Order::SetUnverified(task.app_id(), key, false));
+                if let Some(key) = key {
+                    // A task runs on the volume, so the record from the backup is still correct.
+                    turn.order(Order::SetUnverified(task.app_id(), key, false));
+                }
             }
             _ => {}
         }

@@ -251,9 +251,11 @@ impl Call {
                 name = name.or(setting_added_in_0_3(before, after));
             }
             let name = name.or(setting_added_in_0_4(before, after, self.defaults()));
-            Some((&app.id, name?))
+            Some((app.id.clone(), name?))
         });
-        let Some((id, name)) = added.next() else {
+        let mut new_volumes = changed.volumes.iter().filter(|one| one.before.is_none());
+        let in_group = || Some((new_volumes.next()?.id.group()?, "named volumes"));
+        let Some((id, name)) = added.next().or_else(in_group) else {
             return Ok(());
         };
         let text = format!(

@@ -369,11 +369,24 @@ impl Guard {
                 self.check_app(id, outlines)?;
                 self.check_certificates(id, certificates)
             }
+            Affected::Volume(name) => self.check_volume(name),
             Affected::Data { id, effect } => self.check_data(id, effect),
             Affected::Roles => self.check_app(&PathId::root(), &[]).map_err(|why| {
                 format!("Choosing roles requires the permission to change all apps: {why}")
             }),
         }
+    }
+
+    fn check_volume(&self, name: &str) -> Result<(), String> {
+        if self.caller.rights().may_mount(name) {
+            return Ok(());
+        }
+        let what = format!(
+            "define or mount the volume {name}: that needs the permission to deploy all apps of \
+             its group"
+        );
+        let object = Object::app(name);
+        Err(self.caller.forbid(Action::UpdateApps, &object, &what))
     }
 
     fn check_data(&self, id: &PathId, effect: &str) -> Result<(), String> {

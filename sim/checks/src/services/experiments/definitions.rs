@@ -94,6 +94,7 @@ pub(super) fn group(id: &str) -> GroupUpdate {
         dependencies: None,
         pods: None,
         enforce_role: None,
+        volumes: None,
     }
 }
 

@@ -382,6 +382,7 @@ fn is_permitted(bench: &Bench, change: &Change, force: bool) -> Checked<bool> {
     let affected = affected.map_err(|why| format!("the change is refused: {why:?}"))?;
     Ok(affected.iter().all(|one| match one {
         Affected::Roles => false,
+        Affected::Volume(name) => name.starts_with("/shop/"),
         Affected::Data { id, .. } => id.as_str().starts_with("/shop/"),
         Affected::App { id, outlines, .. } => {
             let mut users = outlines.iter().map(|one| one.command.user.as_deref());

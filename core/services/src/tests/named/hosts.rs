@@ -1,0 +1,201 @@
+//! Tests where sets are placed, and what happens when their host is lost.
+
+use super::*;
+use tepui_core::scheduler::replicated::RESCUED;
+
+fn on(host: &str, app: App) -> App {
+    App {
+        constraints: constraint(&["hostname", "IS", host]),
+        ..app
+    }
+}
+
+fn with_mem(mem: u32, app: App) -> App {
+    App {
+        mem: Scalar::from_units(mem),
+        ..app
+    }
+}
+
+#[test]
+fn a_set_goes_to_a_host_that_suits_all_its_apps() {
+    let mut cluster = Cluster::new();
+    let other = cluster.host.add("other");
+    let both = mounting("/shop/web", 1, &[("a", Access::Read), ("b", Access::Read)]);
+    let apps = [
+        both,
+        writer("/shop/x", "a"),
+        on("other", writer("/shop/y", "b")),
+    ];
+    cluster.deploy(shop(&["a", "b"], &apps));
+    assert_eq!(cluster.hosts_of("/shop/x"), ["other"]);
+    assert_eq!(cluster.host.on_disk(1).len(), 2);
+    let placement = cluster.services().placement(&path("/shop/x")).unwrap();
+    assert_eq!(placement.census.pinned(), Some(&other));
+
+    // A volume that joins the set later follows it.
+    let more = [("a", Access::Exclusive), ("c", Access::Exclusive)];
+    let [web, _, y] = apps;
+    let apps = [web, mounting("/shop/x", 1, &more), y];
+    cluster.deploy(shop(&["a", "b", "c"], &apps));
+    assert_eq!(cluster.row("/shop/c").agent_id, other);
+}
+
+#[test]
+fn sets_are_not_placed_where_their_apps_would_not_fit() {
+    let mut cluster = Cluster::new();
+    cluster.host.add("other");
+    let big = |id, volume| with_mem(600, writer(id, volume));
+    let apps = [
+        big("/shop/x", "a"),
+        big("/shop/y", "b"),
+        big("/shop/z", "c"),
+    ];
+    cluster.submit(shop(&["a", "b", "c"], &apps));
+    cluster.run(6);
+    assert_eq!(cluster.hosts_of("/shop/x"), ["host"]);
+    assert_eq!(cluster.hosts_of("/shop/y"), ["other"]);
+    cluster.says("/shop/z", "has capacity for all their instances");
+    cluster.says(
+        volume_id("/shop/c").as_str(),
+        "has capacity for all their instances",
+    );
+    cluster.host.add("third");
+    cluster.run(4);
+    assert_eq!(cluster.hosts_of("/shop/z"), ["third"]);
+}
+
+#[test]
+fn a_running_app_gets_its_first_volume_on_a_full_host() {
+    let mut cluster = Cluster::new();
+    cluster.deploy(put(&with_mem(900, app("/shop/db", 1))));
+    cluster.deploy(shop(
+        &["data"],
+        &[with_mem(900, writer("/shop/db", "data"))],
+    ));
+    assert_eq!(cluster.key_in_use("/shop/db"), cluster.key("/shop/data"));
+}
+
+#[test]
+fn a_change_that_needs_two_hosts_is_refused() {
+    let mut cluster = Cluster::new();
+    cluster.host.add("other");
+    let apps = [
+        on("host", writer("/shop/x", "a")),
+        on("other", writer("/shop/y", "b")),
+    ];
+    cluster.deploy(shop(&["a", "b"], &apps));
+    let both = mounting("/shop/web", 1, &[("a", Access::Read), ("b", Access::Read)]);
+    cluster.refuses(put(&both), "`tepui volumes move /shop/b --to host`");
+    cluster.refuses(put(&on("other", writer("/shop/x", "a"))), "rule out host");
+    let moves = vec![(cluster.task("/shop/x"), None)];
+    let answer = cluster.host.bench.request(Request::Move(moves));
+    assert!(format!("{answer:?}").contains("use tepui volumes move"));
+}
+
+#[test]
+fn a_lost_creation_is_repeated() {
+    let mut cluster = Cluster::new();
+    cluster.submit(shop(&["data"], &[writer("/shop/db", "data")]));
+    cluster.host.bench.agents = 1;
+    cluster.host.bench.offer();
+    cluster.host.bench.operations.clear();
+    let lost = cluster.key("/shop/data");
+    cluster.run(25);
+    assert_ne!(cluster.key_in_use("/shop/db"), lost);
+    assert_eq!(cluster.services().data_warnings(), []);
+}
+
+#[test]
+fn apps_wait_for_their_host_and_follow_its_new_id() {
+    for state in [TaskState::Unreachable, TaskState::GoneByOperator] {
+        let mut cluster = Cluster::with_config(Config {
+            keep_volumes: Duration::ZERO,
+            ..config()
+        });
+        let web = mounting("/shop/web", 1, &[("data", Access::Read)]);
+        cluster.deploy(shop(&["data"], &[writer("/shop/db", "data"), web]));
+        let key = cluster.key("/shop/data");
+        cluster.host.add("other");
+        cluster.host.lose(0, state);
+        cluster.run(8);
+        assert!(cluster.host.on_disk(1).is_empty() && cluster.host.ready("/shop/db") == 0);
+        cluster.says(
+            "/shop/db",
+            "It mounts the volume /shop/data. Its data is on host",
+        );
+        cluster.says("/shop/db", "`tepui volumes restore /shop/data FILE");
+        assert!(cluster.services().data_warnings()[0].is_critical);
+
+        cluster.host.rejoin(0);
+        cluster.run(6);
+        assert_eq!(
+            (
+                cluster.host.ready("/shop/db"),
+                cluster.host.ready("/shop/web")
+            ),
+            (1, 1)
+        );
+        assert_eq!(cluster.key_in_use("/shop/db"), key);
+        assert_eq!(
+            cluster.row("/shop/data").agent_id,
+            cluster.host.machines[0].agent_id
+        );
+    }
+}
+
+#[test]
+fn apps_continue_without_a_lost_volume_only_on_an_order() {
+    let mut cluster = Cluster::with_db();
+    let key = cluster.key("/shop/data");
+    let set_aside = || Request::SetAside(Arc::clone(&key));
+    assert!(cluster.host.bench.request(set_aside()).is_err());
+    cluster.host.add("other");
+    cluster.host.lose(0, TaskState::Unreachable);
+    cluster.host.bench.request(set_aside()).unwrap();
+    cluster.run(6);
+    assert_eq!(cluster.hosts_of("/shop/db"), ["other"]);
+
+    cluster.host.rejoin(0);
+    cluster.run(4);
+    let warning = cluster.services().data_warnings().remove(0);
+    assert!(warning.text.contains("take-back"), "{warning:?}");
+    cluster.host.take_back(&key);
+    assert_eq!(cluster.key_in_use("/shop/db"), key);
+}
+
+#[test]
+fn apps_do_not_return_to_an_older_volume_after_a_rescue() {
+    for is_replaced in [false, true] {
+        let mut cluster = Cluster::with_db();
+        let other = cluster.host.add("other");
+        let backup = cluster.host.bench.entries.clone();
+        if is_replaced {
+            cluster
+                .host
+                .restore(volume_id("/shop/data").as_str(), &other);
+            assert_eq!(cluster.hosts_of("/shop/db"), ["other"]);
+        }
+        let newest = cluster.key("/shop/data");
+        let bench = &mut cluster.host.bench;
+        bench.entries = backup;
+        let now = wire::encode(&bench.now.wall);
+        bench.entries.insert(RESCUED.into(), now.into());
+        cluster.host.end_all_tasks();
+        cluster.fail_over();
+        cluster.run(3);
+        assert!(
+            !directory(&cluster.host.bench)
+                .volumes
+                .iter()
+                .any(|row| row.is_open)
+        );
+        cluster.run(65);
+        if is_replaced {
+            assert_eq!(cluster.host.ready("/shop/db"), 0);
+            cluster.says("/shop/db", "until you choose its data");
+            cluster.host.take_back(&newest);
+        }
+        assert_eq!(cluster.key_in_use("/shop/db"), newest);
+    }
+}
