@@ -75,7 +75,7 @@ pub enum AgentRequest {
         transfer: Arc<Transfer>,
         /// The volume that has the data at first.
         from: ExchangedVolume,
-        /// Whether to take the exchange back, and to forbid it from now on.
+        /// Whether to undo the exchange, and to forbid it from now on.
         is_undone: bool,
     },
 }

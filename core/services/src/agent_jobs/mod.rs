@@ -34,7 +34,7 @@ const SETTLING: Duration = Duration::from_secs(15);
 /// The first pause is short, because an instance may be down meanwhile.
 const RETRY_FIRST: Duration = Duration::from_millis(10);
 const RETRY_MAX: Duration = Duration::from_millis(200);
-/// The longest pause between two attempts to take an exchange back.
+/// The longest pause between two attempts to undo an exchange.
 const UNDO_RETRY_MAX: Duration = Duration::from_secs(3);
 /// The maximum length of a backup's id or of a volume's key in a listing.
 const NAME_BYTES_MAX: usize = 512;
@@ -192,12 +192,10 @@ impl AgentJobs {
             unreachable!("the job has a call");
         };
         let is_not_ready = matches!(&result, Err(error) if error.kind == AgentErrorKind::NotReady);
-        let is_taken_back = matches!(result, Ok(AgentResponse::Exchanged { is_in_spare: false }));
+        let is_undone = matches!(result, Ok(AgentResponse::Exchanged { is_in_spare: false }));
         job.state = match &job.work {
             // Until the agent confirms this, no task may start on either volume.
-            Work::Transfer(transfer)
-                if transfer.step.phase() == Phase::Undoing && !is_taken_back =>
-            {
+            Work::Transfer(transfer) if transfer.step.phase() == Phase::Undoing && !is_undone => {
                 let delay = doubled(RETRY_FIRST, job.retries, UNDO_RETRY_MAX);
                 job.retries = job.retries.saturating_add(1);
                 self.call(&job.work, job.work.first_request(), delay)

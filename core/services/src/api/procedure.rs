@@ -22,7 +22,7 @@ pub enum ProcedureRequest {
     Start(Arc<ProcedureOrder>),
     /// Undoes a procedure that has not swapped its volumes yet.
     Cancel(ProcedureId),
-    /// Stops waiting for an agent to take back the exchange of a conversion that has ended. The
+    /// Stops waiting for an agent to undo the exchange of a conversion that has ended. The
     /// original volume can then be used, although it may be empty. The new one is kept.
     Abandon(ProcedureId),
     /// The client is still uploading.

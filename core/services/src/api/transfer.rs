@@ -60,7 +60,7 @@ pub enum TransferStep {
     /// Gives the directory of this volume to the spare. After a failure, it is unknown which of
     /// them has the data.
     Exchange(ExchangedVolume),
-    /// Takes back that exchange if it has happened, and forbids it otherwise. This never fails, but
+    /// Undoes that exchange if it has happened, and forbids it otherwise. This never fails, but
     /// is repeated until the agent confirms it.
     ExchangeBack(ExchangedVolume),
 }

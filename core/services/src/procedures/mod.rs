@@ -9,7 +9,7 @@
 //! | `Copying` | the target agent has fetched the data, or has exchanged the directories |
 //! | `Uploading` | the agent confirms the client's upload |
 //! | `Starting` | the tasks are ready on the spares, which were swapped in at its beginning |
-//! | `Undoing` | the agent has taken the exchanges of a conversion back |
+//! | `Undoing` | the agent has undone the exchanges of a conversion |
 //!
 //! A move or conversion stops the tasks before the copy. A restore or import does that afterwards,
 //! and only for a named volume: an instance's own task is stopped by the swap.

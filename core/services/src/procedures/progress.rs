@@ -16,7 +16,7 @@ use tepui_core::time::Now;
 const RESTARTS_MAX: u32 = 5;
 /// How long a stopped instance waits for the new spares of a repeated copy.
 const HELD_WAIT_MAX: Duration = Duration::from_secs(60);
-/// How long the result of a conversion waits for its agent to take the exchange back.
+/// How long the result of a conversion waits for its agent to undo the exchange.
 const UNDOING_WAIT: Duration = Duration::from_secs(30);
 
 impl Running {

@@ -115,7 +115,7 @@ fn a_check_covers_both_agents_and_an_unlisted_job_is_aborted() {
 }
 
 #[test]
-fn an_exchange_may_fail_but_is_taken_back_until_the_agent_confirms_that() {
+fn an_exchange_may_fail_but_is_undone_until_the_agent_confirms_that() {
     let from = ExchangedVolume {
         role: volumes("to").role,
         id: "db.1.0".into(),

@@ -28,7 +28,7 @@ fn converting(phase: Phase) -> (Host, Arc<str>) {
 }
 
 impl Host {
-    /// Checks that no task starts and nothing is deleted, and that the agent must undo the exchange.
+    /// Checks that no task starts and nothing is deleted while the exchange is being undone.
     #[track_caller]
     fn assert_unsettled(&mut self) -> Arc<Transfer> {
         self.play(3);
@@ -91,7 +91,7 @@ fn a_conversion_continues_under_a_new_leader_and_cannot_be_rolled_back_silently(
 }
 
 #[test]
-fn an_exchange_is_taken_back_before_the_app_starts_or_the_spare_is_deleted() {
+fn an_exchange_is_undone_before_the_app_starts_or_the_spare_is_deleted() {
     for phase in [Phase::Preparing, Phase::Stopping] {
         let (mut host, source) = converting(phase);
         host.ask(ProcedureRequest::Cancel(id())).expect("in time");
@@ -125,7 +125,10 @@ fn a_conversion_ends_without_its_lost_host_and_is_undone_when_that_returns() {
             "{end:?}"
         );
         host.bench.fail_over();
-        host.bench.wait(2 * DAY);
+        host.bench.wait(4000 * SECOND);
+        let all = host.bench.services.volumes();
+        let spare = all.iter().find(|one| one.state == VolumeState::Spare);
+        assert_eq!(spare.expect("kept").retention, Retention::Indefinite);
         host.machines[0].away = None;
         let undoing = host.assert_unsettled();
         (host, source, undoing)

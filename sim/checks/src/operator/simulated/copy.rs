@@ -45,7 +45,7 @@ pub(super) struct Copies {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Exchange {
     Done,
-    /// The exchange was taken back or has never happened, and is refused from now on.
+    /// The exchange was undone or has never happened, and is refused from now on.
     Forbidden,
 }
 
@@ -215,7 +215,7 @@ impl SimulatedOperator {
         Ok(AgentResponse::Done)
     }
 
-    /// Exchanges the directories of a volume and a spare, or takes that back. The response may be
+    /// Exchanges the directories of a volume and a spare, or undoes that. The response may be
     /// lost afterwards.
     pub(super) fn exchange(
         &mut self,
@@ -243,7 +243,7 @@ impl SimulatedOperator {
         } else {
             match self.copies.exchanges.get(&key) {
                 Some(Exchange::Forbidden) => {
-                    return Err(failure(AgentErrorKind::Other, "it was taken back"));
+                    return Err(failure(AgentErrorKind::Other, "it was undone"));
                 }
                 Some(Exchange::Done) => {}
                 None => {
