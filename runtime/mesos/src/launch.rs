@@ -102,6 +102,25 @@ pub fn of_task(
     Ok(named(launch))
 }
 
+/// The named volumes that a task and its executor mount. The agent trusts these references, so the
+/// master must authorize each one.
+///
+/// # Errors
+/// If a description is invalid.
+pub fn named_volumes(
+    task: &TaskInfo,
+    executor: Option<&ExecutorInfo>,
+) -> Result<Vec<v1::NamedVolumeMount>, InvalidLaunch> {
+    let message: v1::TaskInfo = decode(&task.verbatim)?;
+    let mut containers = vec![message.container];
+    if let Some(executor) = executor {
+        let message: v1::ExecutorInfo = decode(&executor.verbatim)?;
+        containers.push(message.container);
+    }
+    let containers = containers.into_iter().flatten();
+    Ok(containers.flat_map(|one| one.named_volumes).collect())
+}
+
 /// The privileges that one container requires. It runs as `user` unless its command specifies
 /// another user.
 #[must_use]

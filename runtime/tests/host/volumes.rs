@@ -4,6 +4,7 @@ use super::Host;
 use super::docker::docker;
 use super::images::{container, image, is_possible};
 use super::installed::Registry;
+use crate::support::client::Exchange;
 use crate::support::framework::{Framework, amount, default_executor, little, task};
 use crate::support::needs::available;
 use crate::support::until;
@@ -136,4 +137,48 @@ fn each_task_of_a_group_has_its_own_volume_at_the_same_path() {
         let written = std::fs::read_to_string(host.path(&volume));
         assert_eq!(written.unwrap().trim(), name);
     }
+}
+
+#[test]
+fn imported_files_are_given_to_another_volume_and_back() {
+    let host = Host::start(&[]);
+    let mut framework = subscribe(&host);
+    let volumes = [disk(1.0, Some("one")), disk(1.0, Some("two"))];
+    let offer = framework.offer();
+    let reserve = json!({ "type": "RESERVE", "reserve": { "resources": [disk(2.0, None)] } });
+    let create = json!({ "type": "CREATE", "create": { "volumes": volumes } });
+    framework.accept(&offer, &json!([reserve, create]));
+    let request = |method: &str, path: &str, body: &[u8]| {
+        until("the volumes exist", || {
+            let response = Exchange::begin(host.agent(), method, path, &[], body).finish();
+            let text = String::from_utf8_lossy(&response.body).into_owned();
+            (![404, 503].contains(&response.status)).then_some((response.status, text))
+        })
+    };
+    let files = tempfile::tempdir().unwrap();
+    std::fs::write(files.path().join("rows"), vec![7; 2 << 20]).unwrap();
+    let mut tar = std::process::Command::new("tar");
+    let packed = tar.args(["-cz", "."]).current_dir(files.path()).output();
+    let packed = packed.unwrap().stdout;
+    let import = format!("/volumes/import?role={ROLE}&ids=one");
+    assert_eq!(request("PUT", &import, &packed).0, 422);
+    assert_eq!(
+        request("PUT", &format!("{import}&unsized=true"), &packed).0,
+        200
+    );
+
+    let exchange = format!("/volumes/exchange?role={ROLE}&from=one&to=two");
+    for (method, side, id) in [
+        ("POST", "to", "two"),
+        ("GET", "to", "two"),
+        ("DELETE", "from", "one"),
+    ] {
+        let (_, text) = request(method, &exchange, b"");
+        assert_eq!(text.parse::<Value>().unwrap(), json!({ "data_in": side }));
+        assert!(
+            host.path(format!("agent/volumes/roles/{ROLE}/{id}/rows"))
+                .exists()
+        );
+    }
+    assert_eq!(request("POST", &exchange, b"").0, 422);
 }

@@ -1,6 +1,6 @@
 //! Containers: isolation, network, devices.
 
-use crate::v1::{ContainerId, ContainerOptions, Labels, Volume, VolumeOptions};
+use crate::v1::{ContainerId, ContainerOptions, Labels, NamedVolumeMount, Volume, VolumeOptions};
 
 message! {
     NetworkInfo {
@@ -52,6 +52,7 @@ message! {
         // Mesos has no such fields, so they have numbers that it will not use.
         optional options: Box<ContainerOptions> = 1001;
         optional volume_options: VolumeOptions = 1002;
+        repeated named_volumes: NamedVolumeMount = 1003;
     }
 
     ContainerStatus {

@@ -9,6 +9,20 @@ message! {
         optional soft_size: bool = 2;
     }
 
+    // Tepui's addition to `ContainerInfo`: a persistent volume of the task's agent, which the task
+    // mounts without having it as a resource. The master authorizes each one.
+    NamedVolumeMount {
+        // What users call the volume, such as `/shop/data`. The agent only prints it.
+        required name: String = 1;
+        required role: String = 2;
+        required persistence_id: String = 3;
+        // An absolute path, or one that is relative to the sandbox.
+        required container_path: String = 4;
+        optional read_only: bool = 5;
+        // Whether the volume has no size, so that only its disk limits it.
+        optional is_unsized: bool = 6;
+    }
+
     Image {
         required r#type: image::Type = 1;
         optional appc: image::Appc = 2;
@@ -27,6 +41,12 @@ message! {
         optional image: Box<Image> = 4;
         optional source: Box<volume::Source> = 5;
     }
+}
+
+impl NamedVolumeMount {
+    /// The container path in the resource of a named volume, which no task has. It is also the name
+    /// of the volume's directory in archives.
+    pub const RESOURCE_PATH: &'static str = "named-volume";
 }
 
 /// Types nested in [`Image`].

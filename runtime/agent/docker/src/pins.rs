@@ -26,6 +26,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::thread;
+use tepui_isolation::launch::unshift;
 
 /// The file name extension of a container's pin directory, which is next to the container's record
 /// file.
@@ -71,6 +72,15 @@ impl Pins {
         for source in sources {
             let pin = match source {
                 Source::Secret(file) => Pin::Secret(file),
+                Source::Unshifted(directory, namespace) => {
+                    let opened = directories::open(directory)?;
+                    let tree = detached(&opened).map_err(|error| self.failed(&error.into()))?;
+                    unshift(&tree, namespace).map_err(|reason| Error::Host {
+                        action: "mount a volume",
+                        reason,
+                    })?;
+                    Pin::Mount(tree)
+                }
                 Source::Directory(directory) => {
                     let opened = directories::open(directory)?;
                     // No pin is needed for the operator's own directory, whose path no task can
@@ -208,6 +218,7 @@ fn use_mounts_of(pid: i32) -> io::Result<()> {
 mod tests {
     use super::*;
     use crate::container::Directory;
+    use std::os::fd::AsRawFd;
     use std::os::unix::fs::symlink;
 
     #[test]
@@ -235,6 +246,35 @@ mod tests {
             (found.uid(), found.gid(), found.mode() & 0o777),
             (33, 7, 0o640)
         );
+    }
+
+    #[test]
+    fn a_pin_can_undo_an_id_map() {
+        if !geteuid().is_root() {
+            return tepui_check::skip("only root can mount");
+        }
+        let around = tempfile::tempdir().unwrap();
+        let root = around.path().join("volume");
+        fs::create_dir(&root).unwrap();
+        chown(&root, Some(100_033), Some(100_007)).unwrap();
+        let ids = tepui_isolation::spec::IdMap {
+            first: 100_000,
+            count: 100,
+        };
+        let namespace = tepui_isolation::launch::unshifting_namespace(ids).unwrap();
+        let path = format!("/proc/self/fd/{}", namespace.as_raw_fd());
+        let directory = Directory {
+            root,
+            below: PathBuf::new(),
+            is_created: false,
+        };
+        let source = Source::Unshifted(directory, path.into());
+        let pins = Pins::beside(&around.path().join("c.1"));
+        let paths = pins.make([&source].into_iter(), None);
+        let found = paths.map(|paths| fs::metadata(&paths[0]));
+        pins.remove();
+        let found = found.unwrap().unwrap();
+        assert_eq!((found.uid(), found.gid()), (33, 7));
     }
 
     #[test]

@@ -329,9 +329,11 @@ impl Flags {
         let companions = Companions::new(reaper, work_dir.root()).map_err(Failure::run)?;
         let cluster_network =
             host_services::cluster_network(companions, &run_dir, &networks, &name_servers, blocked);
+        let history = SharedHistory::default();
+        let volumes = Directories::new(work_dir.root(), Some(gate), history.clone());
         Ok(Settings {
             work_dir: work_dir.clone(),
-            volumes: Arc::new(Directories::new(work_dir.root(), Some(gate))),
+            volumes: Arc::new(volumes),
             run_dir,
             endpoint: self.endpoint(),
             masters: self.master.clone(),
@@ -355,7 +357,7 @@ impl Flags {
             shutdown_grace: config.executor_shutdown_grace,
             recovery_timeout: self.recovery_timeout,
             reregistration_timeout: config.executor_reregistration_timeout,
-            history: SharedHistory::default(),
+            history,
         })
     }
 

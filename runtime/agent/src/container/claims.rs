@@ -180,7 +180,8 @@ const IGNORED: [&str; 3] = [
 ];
 
 /// Fields that are rejected, with the error message.
-const MISSING: [(&str, &str); 7] = [
+const MISSING: [(&str, &str); 8] = [
+    ("container.named_volumes", ONLY_TASKS),
     (
         "container.mesos.image.appc",
         "this agent runs images of type DOCKER only",
@@ -204,6 +205,9 @@ const MISSING: [(&str, &str); 7] = [
     ("container.volumes.source.secret.reference", NO_SECRET),
     ("command.environment.variables.secret.reference", NO_SECRET),
 ];
+
+/// The error for named volumes in a description that the master has not checked for them.
+pub(super) const ONLY_TASKS: &str = "only a task can mount a named volume";
 
 /// The error for a reference to a secret that does not exist.
 const NO_SECRET: &str =
@@ -405,6 +409,11 @@ mod tests {
                 r#""type":"MESOS","volumes":[{"mode":"RW","container_path":"a","source":
                    {"type":"DOCKER_VOLUME","docker_volume":{"name":"v"}}}]"#,
                 "volumes.source.docker_volume",
+            ),
+            (
+                r#""type":"MESOS","named_volumes":[{"name":"/a","role":"r","persistence_id":"v",
+                   "container_path":"/data"}]"#,
+                "named_volumes",
             ),
         ] {
             let why = refused(&[], &format!("{{{more}}}"));

@@ -125,14 +125,18 @@ impl Containers {
                 spec.mounts.push(place.mount(volume)?);
             }
         }
+        let place = self.place(order, has_root);
+        spec.mounts.extend(self.named_mounts(order, &place)?);
         let config = image.map(|image| &image.config);
-        if let Some(options) = options::of(order.container) {
+        let options = options::of(order.container);
+        if let Some(options) = options {
             options::apply(&mut spec, options, config)?;
-            let sandbox = &self.settings().sandbox_directory;
-            options::sort_mounts(&mut spec.mounts[of_agent..], options, sandbox);
+        }
+        if options.is_some_and(options::need_sorted_mounts) || !order.named_volumes.is_empty() {
+            options::sort_mounts(&mut spec.mounts[of_agent..], place.inside);
         }
         spec.is_process_1 = is_process_1(&spec);
-        gang::add_member(&mut spec, &self.place(order, has_root), order.share)?;
+        gang::add_member(&mut spec, &place, order.share)?;
         isolation.shorten_filter(&mut spec);
         let common = Common {
             has_root,

@@ -4,6 +4,7 @@
 //! a process tree whose root was started by another process.
 
 mod grace;
+mod named;
 mod removal;
 mod seed;
 mod substitute;
@@ -276,6 +277,13 @@ impl Containers {
             new_volumes.extend(NewVolume::of(&found, &info));
             host_paths.push(found.directory);
         }
+        let named = self.open_for_docker(kind, &prepared.user)?;
+        for found in &named {
+            let volume = host_volume(&found.directory, found.path, found.read_only);
+            info.volumes.push(volume);
+            new_volumes.extend(NewVolume::of_named(found, settings.isolation.numbering()));
+            host_paths.push(found.directory.clone());
+        }
         let run = kind.run.as_ref();
         if let Some(file) = run.and_then(|run| settings.libmesos.for_image(run, Some(&info))) {
             info.volumes.push(host_volume(&file, INSTALLED, true));
@@ -314,7 +322,13 @@ impl Containers {
             resources: &resources,
             sandbox: &prepared.sandbox,
         };
-        let container = Container::new(&described, &rules).map_err(|error| error.to_string())?;
+        let mut container =
+            Container::new(&described, &rules).map_err(|error| error.to_string())?;
+        for found in &named {
+            if let Some(namespace) = settings.isolation.unshifting_path()? {
+                container.unshift(&found.directory, &namespace);
+            }
+        }
         let variables = kind.run.as_ref().map_or(&[][..], |run| &run.environment);
         let limits = self.output_limits(variables, &prepared.sandbox, &prepared.user);
         let request = (container, logins_in(&prepared, kind)?, new_volumes);

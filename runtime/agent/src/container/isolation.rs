@@ -2,15 +2,18 @@
 
 mod hidden;
 mod images;
+mod numbering;
 
 use super::devices::AllowedDevices;
 use super::gpus::Gpus;
 use super::privileges::IDS;
 use super::share::Share;
 use super::user::User;
+use parking_lot::Mutex;
 use rustix::process::geteuid;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use tepui_isolation::cgroup::{Controller, Group, Groups, Limits};
@@ -139,6 +142,8 @@ pub struct Isolation {
     options: Options,
     /// The isolators that are disabled or unsupported, each with the reason.
     missing: BTreeMap<Isolator, String>,
+    /// The user namespace that undoes the id map of images, once a mount has needed it.
+    unshifting: Mutex<Option<OwnedFd>>,
 }
 
 impl Isolation {
@@ -176,6 +181,7 @@ impl Isolation {
             seccomp,
             options,
             missing,
+            unshifting: Mutex::default(),
         }
     }
 

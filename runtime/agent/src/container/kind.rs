@@ -3,6 +3,7 @@
 use super::secrets;
 use super::share::Share;
 use std::collections::BTreeMap;
+use std::mem;
 use tepui_core::agent::ContainerLaunch;
 use tepui_core::ids::{ContainerId, TaskId, UpdateId};
 use tepui_core::model::{CommandInfo, TaskInfo};
@@ -52,6 +53,8 @@ pub(super) struct Kind {
     pub(super) uris: Vec<Uri>,
     /// The executor's or the task's `ContainerInfo`.
     pub(super) container: Option<v1::ContainerInfo>,
+    /// The named volumes of a task. They are taken out of its `container`, where they are refused.
+    pub(super) named_volumes: Vec<v1::NamedVolumeMount>,
     /// The executor's or the task's `CommandInfo`.
     pub(super) command: Option<v1::CommandInfo>,
     /// The command in the core's model, with the secret values in its environment.
@@ -101,8 +104,12 @@ impl Kind {
     /// Extracts the container settings of a command task, or of a task in a group. `task` comes
     /// from [`described`].
     pub(super) fn of_task(task: &v1::TaskInfo) -> Kind {
-        let container = task.container.as_deref().cloned();
+        let mut container = task.container.as_deref().cloned();
+        let mounts = container
+            .as_mut()
+            .map(|info| mem::take(&mut info.named_volumes));
         Kind {
+            named_volumes: mounts.unwrap_or_default(),
             limits: task.limits.clone(),
             ..Kind::new(Program::Command, task.command.clone(), container)
         }
@@ -130,6 +137,7 @@ impl Kind {
             program,
             uris: uris.unwrap_or_default(),
             container,
+            named_volumes: Vec::new(),
             run: command.as_ref().map(command_to_core),
             command,
             limits: BTreeMap::new(),

@@ -21,7 +21,7 @@ use super::volumes::directory_of;
 use parking_lot::{Mutex, MutexGuard};
 use rustix::process::Signal;
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::agent::ContainerLaunch;
@@ -165,6 +165,7 @@ impl Containers {
             outer: Outer::default(),
             share: Some(&share),
             volumes: Some(&launch.resources),
+            named_volumes: &[],
             outlives_agent: launch.checkpoint,
             container: kind.container.as_ref(),
             command,
@@ -222,7 +223,12 @@ impl Containers {
         self.settings().volumes.apply(volumes);
         let root = self.settings().work_dir.root();
         let directories = volumes.iter().filter_map(|item| directory_of(root, item));
-        directories.for_each(|directory| self.disk_usage().forget(&directory));
+        directories.for_each(|directory| self.forget_usage(&directory));
+    }
+
+    /// Discards the measured usage of a volume whose files were replaced.
+    pub(crate) fn forget_usage(&self, volume_dir: &Path) {
+        self.disk_usage().forget(volume_dir);
     }
 
     /// Kills all processes of a container. Its exit is reported as a [`Report`].

@@ -6,8 +6,8 @@
 //! - `start` starts a container of any kind, and `end` waits for it to exit. [`within`] runs
 //!   additional programs in a container.
 //! - `describe` builds a container's spec. [`isolation`] and `privileges` add the common settings,
-//!   `recipe` and `mounts` what the task requests, [`roots`] the image, and [`networks`] the
-//!   networks. `gang` provides the program for jobs on several hosts.
+//!   `recipe`, `mounts` and `named_mounts` what the task requests, [`roots`] the image, and
+//!   [`networks`] the networks. `gang` provides the program for jobs on several hosts.
 //! - [`claims`] rejects features that this agent lacks. [`disk`] deletes old sandboxes and images.
 //!   [`oversubscription`] offers unused resources as revocable.
 //! - In a secure cluster, `privacy` hides other tasks' files from a container, and executors are
@@ -38,6 +38,7 @@ pub mod launch;
 pub mod libmesos;
 mod mounts;
 pub mod name_servers;
+mod named_mounts;
 pub mod nested;
 pub mod networks;
 mod options;

@@ -255,7 +255,12 @@ fn missing(reference: Option<&v1::secret::Reference>) -> String {
 }
 
 /// Creates a file or directory in a sandbox, unless it already exists.
-fn create(sandbox: &Path, path: &str, is_directory: bool, user: &User) -> Result<(), String> {
+pub(super) fn create(
+    sandbox: &Path,
+    path: &str,
+    is_directory: bool,
+    user: &User,
+) -> Result<(), String> {
     let (around, name) = open_around(sandbox, path, user)?;
     let made = match is_directory {
         true => make_directory(&around, name),

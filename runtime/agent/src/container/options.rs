@@ -108,15 +108,18 @@ pub(super) fn apply(
     Ok(())
 }
 
+/// Whether these options need [`sort_mounts`].
+pub(super) fn need_sorted_mounts(options: &v1::ContainerOptions) -> bool {
+    options.follows_docker == Some(true) || !options.tmpfs.is_empty()
+}
+
 /// Sorts the `mounts` of a definition so that none hides one inside it. Those in the `sandbox` come
 /// first, so that a volume at `/mnt` hides them together with the sandbox, and stays unchanged.
-pub(super) fn sort_mounts(mounts: &mut [Mount], options: &v1::ContainerOptions, sandbox: &Path) {
-    if options.follows_docker == Some(true) || !options.tmpfs.is_empty() {
-        mounts.sort_by_key(|mount| {
-            let target = mount.target();
-            (!target.starts_with(sandbox), target.components().count())
-        });
-    }
+pub(super) fn sort_mounts(mounts: &mut [Mount], sandbox: &Path) {
+    mounts.sort_by_key(|mount| {
+        let target = mount.target();
+        (!target.starts_with(sandbox), target.components().count())
+    });
 }
 
 fn require_health_check(image: &Config) -> Result<(), String> {

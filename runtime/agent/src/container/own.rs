@@ -17,6 +17,7 @@ use super::start::{Begun, Order, Outer, Streams};
 use super::stop::Stop;
 use super::table::Run;
 use super::tree::Tree;
+use super::volumes::named;
 use rustix::process::Signal;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -160,6 +161,7 @@ impl Containers {
     ) -> Result<TaskContainer, String> {
         let mut kind = Kind::of_task(described);
         kind.share(&task.resources).gpus()?;
+        named::check(&kind.named_volumes, &task.mounts)?;
         if !in_group {
             // A command task shares its executor's container, so record the task's limits for that
             // container.
@@ -361,6 +363,7 @@ impl Containers {
             outer: Outer::default(),
             share: None,
             volumes: Some(&task.resources),
+            named_volumes: &kind.named_volumes,
             outlives_agent: launch.checkpoint,
             container: kind.container.as_ref(),
             command: kind

@@ -128,6 +128,9 @@ impl Containers {
                 "container.hostname: the executor for groups has none, set it for its tasks",
             ));
         }
+        if (kind.container.iter()).any(|info| !info.named_volumes.is_empty()) {
+            return Err(format!("container.named_volumes: {}", claims::ONLY_TASKS));
+        }
         let missing = &self.settings().missing;
         // Docker Engine supports a different set of features.
         let info = kind

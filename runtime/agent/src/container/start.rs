@@ -60,6 +60,8 @@ pub(super) struct Order<'a> {
     /// The resources that contain the container's persistent volumes. Those are already linked into
     /// its sandbox.
     pub(super) volumes: Option<&'a Resources>,
+    /// The named volumes to mount. The master must have authorized them.
+    pub(super) named_volumes: &'a [v1::NamedVolumeMount],
     /// Whether the container keeps running for a while after its agent stops.
     pub(super) outlives_agent: bool,
     /// The command to run in the container.

@@ -4,6 +4,7 @@ mod disk;
 mod docker;
 
 pub use disk::VolumeStatus;
+pub(super) use disk::bytes as size_of_disk;
 
 use super::launch::Containers;
 use super::nested::Name;

@@ -1,7 +1,7 @@
 //! The user that a program runs as.
 
 use super::Containers;
-use nix::unistd::{Gid, Uid, chown, fchown, geteuid};
+use nix::unistd::{Gid, Uid, chown, fchown, getegid, geteuid};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -112,6 +112,14 @@ impl User {
         match &self.other {
             Some(ids) => spec::User::Ids(ids.clone()),
             None => spec::User::Unchanged,
+        }
+    }
+
+    /// The numbers of the user and of its primary group.
+    pub(crate) fn numbers(&self) -> (u32, u32) {
+        match &self.other {
+            Some(ids) => (ids.uid, ids.gid),
+            None => (geteuid().as_raw(), getegid().as_raw()),
         }
     }
 

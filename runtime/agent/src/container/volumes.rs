@@ -6,11 +6,13 @@ pub mod backups;
 mod directories;
 pub mod dump;
 mod ledger;
+pub(crate) mod named;
 mod removal;
 mod seeds;
 pub mod transfer;
 
 pub use directories::Directories;
+pub(crate) use directories::exchange;
 pub use removal::finish_wiping;
 
 use super::directory::open_around;
@@ -50,9 +52,13 @@ pub fn directory_of(root: &Path, item: &Resource) -> Option<PathBuf> {
     // Roles and IDs were validated on input, so neither can escape the directory. A hierarchical
     // role becomes a single directory name, as in Mesos.
     let mut path = disk_root(root, item.kind.disk.as_ref())?.join(VOLUMES);
-    path.push(role.as_str().replace('/', " "));
-    path.push(&*volume.id);
+    path.push(relative_path(role.as_str(), &volume.id));
     Some(path)
+}
+
+/// The path of a volume below [`VOLUMES`].
+fn relative_path(role: &str, id: &str) -> PathBuf {
+    Path::new(&role.replace('/', " ")).join(id)
 }
 
 /// The id of the volume with this directory.
@@ -131,6 +137,7 @@ impl VolumeMount<'_> {
         Persistent {
             member: member.map(str::to_owned),
             staging: seeds::staging_of(&self.directory).ok(),
+            ..Persistent::default()
         }
     }
 
@@ -274,7 +281,7 @@ fn is_same_path(one: &str, other: &str) -> bool {
     parts(one).eq(parts(other))
 }
 
-fn link_at(
+pub(super) fn link_at(
     sandbox: &Path,
     path: &str,
     directory: &Path,

@@ -30,7 +30,7 @@ use axum::Router;
 use axum::extract::State;
 use axum::middleware::from_fn_with_state;
 use axum::response::Response;
-use axum::routing::{any, get};
+use axum::routing::{any, get, put};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -153,6 +153,8 @@ fn routes(agent: &AgentHttp, executors: &ExecutorApi) -> Routes {
         .route("/sandboxes", get(sandboxes::find))
         .route(volumes::LIST, get(volumes::list))
         .route(volumes::PATH, get(volumes::save).put(volumes::fill))
+        .route(volumes::IMPORT, put(volumes::import))
+        .merge(volumes::exchange::routes())
         .merge(volumes::backups::routes())
         .route("/metrics", get(metrics::for_prometheus))
         .route("/metrics/snapshot", get(metrics::snapshot))

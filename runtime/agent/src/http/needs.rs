@@ -39,7 +39,9 @@ pub(super) fn of_route(head: &Parts) -> Option<Need> {
         "/files/browse" | "/files/read" | "/files/download" | FILES | "/sandboxes" => {
             Need::Partly(Action::AccessSandboxes)
         }
-        super::volumes::PATH => Need::Partly(Action::ManageData),
+        super::volumes::PATH | super::volumes::IMPORT | super::volumes::exchange::PATH => {
+            Need::Partly(Action::ManageData)
+        }
         _ => return super::volumes::backups::need(head),
     })
 }

@@ -1,18 +1,20 @@
 //! `/volumes` lists the persistent volumes and their usage.
 //!
 //! `/volumes/archive?role=ROLE&ids=ID,ID`: `GET` saves the persistent volumes of one instance as a
-//! tar archive, and `PUT` fills empty volumes from such an archive.
+//! tar archive, and `PUT` fills empty volumes from such an archive. `PUT /volumes/import` fills one
+//! from any tar file. With `unsized=true`, only the disk limits the data.
 //!
 //! A complete archive ends with zeros. If the agent fails after the response has started, it
 //! appends a zero byte and the reason instead.
 
 pub(super) mod backups;
+pub(super) mod exchange;
 mod export;
 mod fill;
 
 use super::AgentHttp;
-use crate::container::volumes::transfer::{self, Staged, VolumeLocation};
-use crate::container::volumes::{Directories, app_of};
+use crate::container::volumes::transfer::{self, Format, Staged, VolumeLocation};
+use crate::container::volumes::{Directories, app_of, named};
 use crate::node::history::{ExecutorEntry, SharedHistory, TaskEntry};
 use axum::Extension;
 use axum::body::{Body, Bytes};
@@ -38,6 +40,7 @@ use tokio::time::timeout;
 
 pub(super) const LIST: &str = "/volumes";
 pub(super) const PATH: &str = "/volumes/archive";
+pub(super) const IMPORT: &str = "/volumes/import";
 
 /// Limits concurrent transfers. Each uses a thread and a few chunks of memory.
 static TRANSFERS: Semaphore = Semaphore::const_new(4);
@@ -78,18 +81,24 @@ impl Named {
             && volume.is_some_and(|volume| self.ids.iter().any(|id| **id == *volume.id))
     }
 
+    /// Whether a task has one of these volumes as a resource, or mounts it by reference.
+    fn is_of(&self, task: &TaskEntry) -> bool {
+        let is_mounted = |id: &String| {
+            let mut mounts = task.mounts().iter();
+            mounts.any(|mount| named::is_of(mount, &self.role, id))
+        };
+        task.info.resources.iter().any(|item| self.has(item)) || self.ids.iter().any(is_mounted)
+    }
+
     /// The containers in the history that have one of these volumes, each with whether it is using
     /// the volume now.
     fn users(&self, history: &SharedHistory) -> BTreeMap<ContainerId, bool> {
         let are_in = |resources: &Resources| resources.iter().any(|item| self.has(item));
         let user = |executor: &ExecutorEntry, runs: bool| {
             let tasks = executor.tasks.values().chain(&executor.completed_tasks);
-            let tasks = Vec::from_iter(tasks.filter(|task| are_in(&task.info.resources)));
+            let tasks = Vec::from_iter(tasks.filter(|task| self.is_of(task)));
             let is_own = are_in(&executor.info.resources);
-            // For a command task, count the volume as in use even after the task's last update,
-            // because its processes can outlive that update. For other executors, count only
-            // unfinished tasks, because the executor keeps running after its tasks finish.
-            let is_live = |task: &&TaskEntry| executor.command || !task.state().is_terminal();
+            let is_live = |task: &&TaskEntry| executor.may_run(task);
             let uses = runs && (is_own || tasks.iter().any(is_live));
             (is_own || !tasks.is_empty()).then(|| (executor.container_id.clone(), uses))
         };
@@ -378,11 +387,30 @@ pub(super) async fn fill(
     asked: Parameters,
     body: Body,
 ) -> Answered {
+    upload(&agent, &caller, &asked, body, Format::Saved).await
+}
+
+pub(super) async fn import(
+    State(agent): State<AgentHttp>,
+    caller: Caller,
+    asked: Parameters,
+    body: Body,
+) -> Answered {
+    upload(&agent, &caller, &asked, body, Format::Tar).await
+}
+
+async fn upload(
+    agent: &AgentHttp,
+    caller: &Caller,
+    asked: &Parameters,
+    body: Body,
+    format: Format,
+) -> Answered {
     let (sender, chunks) = mpsc::channel(CHUNKS_MAX);
     tepui_spawn::spawn(receive(body, sender));
-    let filling = Filling::begin(&agent, &caller, &asked).await?;
+    let filling = Filling::begin(agent, caller, asked).await?;
     let is_trusted = caller.rights().is_admin();
-    filling.complete(&agent, chunks, is_trusted).await?;
+    filling.complete(agent, chunks, format, is_trusted).await?;
     Ok(StatusCode::OK.into_response())
 }
 
@@ -400,7 +428,10 @@ impl Filling {
         caller: &Caller,
         asked: &Parameters,
     ) -> Result<Filling, Response> {
-        let (named, stored, permit) = admit(agent, caller, asked).await?;
+        let (named, mut stored, permit) = admit(agent, caller, asked).await?;
+        if asked.get("unsized") == Some("true") {
+            stored.iter_mut().for_each(VolumeLocation::remove_size);
+        }
         let watch = Watch::begin(named.clone(), agent).ok_or_else(in_use)?;
         if !stored.iter().all(VolumeLocation::is_empty) {
             return Err(text(StatusCode::CONFLICT, "the volume is not empty"));
@@ -421,6 +452,7 @@ impl Filling {
         self,
         agent: &AgentHttp,
         chunks: mpsc::Receiver<Bytes>,
+        format: Format,
         is_trusted: bool,
     ) -> Result<(), Response> {
         let Filling {
@@ -436,7 +468,12 @@ impl Filling {
         let volumes = stored.clone();
         let staged = on_thread(move || {
             let (_permit, rest) = (permit, Bytes::new());
-            Staged::read(&volumes, Source { chunks, rest }, is_trusted)
+            Staged::read(
+                &volumes,
+                Box::new(Source { chunks, rest }),
+                format,
+                is_trusted,
+            )
         });
         let staged = staged.await.map_err(|_| ending())?.map_err(failed)?;
         let ids = named.ids.clone();

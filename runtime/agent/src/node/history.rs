@@ -16,6 +16,7 @@ use tepui_mesos::protobuf;
 use tepui_mesos::v1::{self, executor_info::Type};
 
 mod counts;
+mod mounts;
 mod needs;
 
 pub use counts::Counts;
@@ -44,6 +45,7 @@ pub struct TaskEntry {
     /// Whether the task was killed with its framework, without an update.
     killed: bool,
     share: OnceLock<Result<Share, String>>,
+    mounts: OnceLock<Vec<v1::NamedVolumeMount>>,
 }
 
 impl TaskEntry {
@@ -336,6 +338,7 @@ impl AgentHistory {
             acknowledged: 0,
             killed: false,
             share: OnceLock::new(),
+            mounts: OnceLock::new(),
         };
         if let Some(framework) = self.frameworks.get_mut(f)
             && let Some(executor) = framework.executors.get_mut(e)

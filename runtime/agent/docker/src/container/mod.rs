@@ -151,6 +151,18 @@ impl Container {
         &self.image
     }
 
+    /// Makes the container see the files in the allowed host directory `root` with the owners that
+    /// a container with an id map sees. See [`tepui_isolation::launch::unshift`].
+    pub fn unshift(&mut self, root: &Path, namespace: &Path) {
+        for source in self.sources.values_mut() {
+            if let Source::Directory(directory) = source
+                && directory.root == root
+            {
+                *source = Source::Unshifted(directory.clone(), namespace.to_owned());
+            }
+        }
+    }
+
     /// Builds the settings of a Docker Engine container from a task's description.
     ///
     /// # Errors

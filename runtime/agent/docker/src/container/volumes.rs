@@ -69,6 +69,8 @@ impl SecretFile {
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) enum Source {
     Directory(Directory),
+    /// A directory, and the path of the user namespace that maps its owners.
+    Unshifted(Directory, PathBuf),
     Secret(SecretFile),
 }
 

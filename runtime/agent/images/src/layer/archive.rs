@@ -52,6 +52,8 @@ pub(super) struct Archive<R> {
     /// The number of padding bytes between the end of the current tar member and the start of the
     /// next block.
     padding: u64,
+    /// Whether the block of zeros after the last member has been read.
+    pub(super) has_end_mark: bool,
 }
 
 impl<R: Read> Archive<R> {
@@ -60,6 +62,7 @@ impl<R: Read> Archive<R> {
             source,
             left: 0,
             padding: 0,
+            has_end_mark: false,
         }
     }
 
@@ -101,6 +104,11 @@ impl<R: Read> Archive<R> {
         Ok(self.source)
     }
 
+    /// The bytes that have not been read yet.
+    pub(super) fn into_source(self) -> R {
+        self.source
+    }
+
     /// The next header. `None` at the end mark or, because some tools write none, at the end of the
     /// file.
     fn header(&mut self) -> io::Result<Option<Header>> {
@@ -117,6 +125,7 @@ impl<R: Read> Archive<R> {
             }
         }
         if block.iter().all(|byte| *byte == 0) {
+            self.has_end_mark = true;
             return Ok(None);
         }
         // The checksum is computed as if the header's checksum field were filled with spaces.

@@ -11,6 +11,7 @@ use std::sync::mpsc::{Receiver, sync_channel};
 use std::thread;
 
 const BUFFER: usize = 64 * 1024;
+const MAGIC_BYTES: u64 = 8;
 
 /// The uncompressed data passes between the threads in parts of this size.
 const PART: usize = 256 * 1024;
@@ -32,7 +33,7 @@ pub(super) fn decompress(blob: File) -> io::Result<Box<dyn Read>> {
                 }
             }
         };
-        if let Err(error) = decoder(blob).and_then(copy) {
+        if let Err(error) = decoder(Box::new(blob)).and_then(copy) {
             // Sending fails only if the reader has already stopped.
             let _ = sender.send(Err(error));
         }
@@ -59,10 +60,14 @@ impl Read for Parts {
     }
 }
 
-fn decoder(blob: File) -> io::Result<Box<dyn Read>> {
-    let mut source = BufReader::with_capacity(BUFFER, blob);
-    let start = source.fill_buf()?;
-    Ok(match start {
+/// The uncompressed contents of `blob`, which need not be compressed.
+pub(super) fn decoder(mut blob: Box<dyn Read>) -> io::Result<Box<dyn Read>> {
+    // One read from a connection may return less than a magic number.
+    let mut start = Vec::new();
+    blob.by_ref().take(MAGIC_BYTES).read_to_end(&mut start)?;
+    let whole: Box<dyn Read> = Box::new(Cursor::new(start.clone()).chain(blob));
+    let source = BufReader::with_capacity(BUFFER, whole);
+    Ok(match start[..] {
         [0x1f, 0x8b, ..] => Box::new(MultiGzDecoder::new(source)),
         // Zstandard. The second pattern is the magic number of a skippable frame.
         [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => {
@@ -78,12 +83,12 @@ fn decoder(blob: File) -> io::Result<Box<dyn Read>> {
 
 /// Decompresses all frames of a file. Some tools write one frame per file of the layer.
 struct Zstandard {
-    source: BufReader<File>,
+    source: BufReader<Box<dyn Read>>,
     decoder: FrameDecoder,
 }
 
 impl Zstandard {
-    fn new(source: BufReader<File>) -> Zstandard {
+    fn new(source: BufReader<Box<dyn Read>>) -> Zstandard {
         Zstandard {
             source,
             decoder: FrameDecoder::new(),

@@ -42,10 +42,12 @@ pub use builder::{Helper, Launch, Waiting};
 pub use error::Error;
 pub use join::{first_pid, first_process};
 pub use launcher::Inherited;
-pub use mounts::{Seed, uncover};
+pub use mounts::{Numbering, Seed, uncover, unshift};
 pub use record::stat_line;
 pub use report::{Report, Started};
-pub use support::{ImagePlaces, Part, Support, host_support, nearest_directory};
+pub use support::{
+    ImagePlaces, Part, Support, host_support, nearest_directory, unshifting_namespace,
+};
 pub use terminal::{resize, terminal_of};
 
 use crate::spec::Process;

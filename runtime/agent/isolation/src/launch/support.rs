@@ -218,7 +218,16 @@ fn can_make_user_namespace(ids: IdMap) -> Result<OwnedFd, String> {
         return Err(format!("user namespaces are turned off: {LIMIT} is 0"));
     }
     can_switch_users()?;
-    user_namespace(ids).cannot("create a user namespace")
+    let IdMap { first, count } = ids;
+    user_namespace(&format!("0 {first} {count}\n")).cannot("create a user namespace")
+}
+
+/// Creates the user namespace for mounts that undo this id map. Blocks.
+///
+/// # Errors
+/// If a system call fails.
+pub fn unshifting_namespace(IdMap { first, count }: IdMap) -> io::Result<OwnedFd> {
+    user_namespace(&format!("{first} 0 {count}\n"))
 }
 
 /// Checks that overlayfs can mount ID-mapped layers. Call this after [`can_mount_images`].
@@ -235,7 +244,7 @@ fn can_map_ids(places: &ImagePlaces, namespace: &OwnedFd) -> Result<(), String> 
 
 /// Creates a user namespace with this id map. Only a single-threaded process can create one, so a
 /// forked child does it.
-fn user_namespace(IdMap { first, count }: IdMap) -> io::Result<OwnedFd> {
+fn user_namespace(map: &str) -> io::Result<OwnedFd> {
     let (mut ours, mut theirs) = UnixStream::pair()?;
     // SAFETY: the child only makes system calls. It takes no lock and allocates nothing.
     #[allow(unsafe_code)]
@@ -257,7 +266,6 @@ fn user_namespace(IdMap { first, count }: IdMap) -> io::Result<OwnedFd> {
             return Err(io::Error::from_raw_os_error(i32::from_le_bytes(error)));
         }
         for name in ["uid_map", "gid_map"] {
-            let map = format!("0 {first} {count}\n");
             fs::write(format!("/proc/{child}/{name}"), map)?;
         }
         File::open(format!("/proc/{child}/ns/user"))

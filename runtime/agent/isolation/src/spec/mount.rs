@@ -97,6 +97,10 @@ pub struct Bind {
     /// user has changed. Requires `owned`, and a container with its own root file system.
     #[serde(default)]
     pub persistent: Option<Persistent>,
+    /// The path of a user namespace, through which a container without an id map sees the owners
+    /// that containers with one see.
+    #[serde(default)]
+    pub unshifted_by: Option<PathBuf>,
 }
 
 /// How a container uses a persistent volume.
@@ -109,6 +113,10 @@ pub struct Persistent {
     /// A new volume gets the owner, mode and files of the image's directory at the mount point. The
     /// files are staged in this directory, which is then deleted.
     pub staging: Option<PathBuf>,
+    /// Whether unrelated containers share the volume. Its files then never get a new owner.
+    pub is_named: bool,
+    /// Whether a named volume has no files, so that its first user gets its directory.
+    pub is_empty: bool,
 }
 
 /// An empty directory in memory.

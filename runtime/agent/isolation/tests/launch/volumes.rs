@@ -2,10 +2,12 @@
 
 use crate::support::{IDS, Image, bind, is_root, output, run, separate};
 use std::fs;
-use std::os::unix::fs::{MetadataExt, chown, symlink};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use tepui_isolation::spec::{Bind, ContainerSpec, Mount, Secret, Tmpfs, User};
+use tepui_isolation::launch::unshifting_namespace;
+use tepui_isolation::spec::{Bind, ContainerSpec, Mount, Persistent, Secret, Tmpfs, User};
 
 fn with(mounts: Vec<Mount>, spec: ContainerSpec) -> ContainerSpec {
     ContainerSpec { mounts, ..spec }
@@ -271,4 +273,50 @@ fn a_volume_is_given_to_its_user_once() {
     // back.
     chown(&file, Some(IDS.first + 7), None).unwrap();
     assert_eq!(run(), "0\n7\n");
+}
+
+#[test]
+fn a_named_volume_has_the_same_owners_in_all_containers() {
+    if !is_root() {
+        return;
+    }
+    let volume = tempfile::tempdir().unwrap();
+    chown(volume.path(), Some(IDS.first), Some(IDS.first)).unwrap();
+    fs::set_permissions(volume.path(), fs::Permissions::from_mode(0o755)).unwrap();
+    let in_image = |user: &str, script: &str| {
+        let named = Bind {
+            owned: true,
+            persistent: Some(Persistent {
+                is_named: true,
+                is_empty: true,
+                ..Persistent::default()
+            }),
+            ..bind(volume.path(), "/data")
+        };
+        let image = Image::new();
+        let spec = ContainerSpec {
+            user: User::OfImage(user.to_owned()),
+            ..image.run(script)
+        };
+        output(&with(vec![Mount::Bind(named)], spec))
+    };
+    in_image("web", "touch /data/of-image");
+
+    let namespace = unshifting_namespace(IDS).unwrap();
+    let path = format!("/proc/{}/fd/{}", std::process::id(), namespace.as_raw_fd());
+    let unshifted = |target, read_only| {
+        Mount::Bind(Bind {
+            unshifted_by: Some(path.clone().into()),
+            read_only,
+            ..bind(volume.path(), target)
+        })
+    };
+    let script = "stat -c %u:%g /mnt/of-image; touch /mnt/of-host; \
+                  touch /srv/new 2>/dev/null || echo protected; \
+                  grep -cE ' /(mnt|srv) .*nosuid' /proc/self/mountinfo";
+    let mounts = vec![unshifted("/mnt", false), unshifted("/srv", true)];
+    let found = output(&with(mounts, separate(script)));
+    assert_eq!(found, "33:34\nprotected\n2\n");
+    let found = in_image("77", "stat -c %u /data /data/of-image /data/of-host");
+    assert_eq!(found, "33\n33\n0\n");
 }

@@ -8,6 +8,7 @@
 
 pub(super) mod deleted;
 mod images;
+mod named;
 mod oversize;
 mod policy;
 mod queue;

@@ -1,5 +1,5 @@
-//! Protects a disk from the volumes that may outgrow their size. When the disk runs short, the task
-//! whose volume is furthest over its size is killed.
+//! Protects a disk from the volumes that may outgrow their size. When the disk runs short, the
+//! tasks that write to the volume that is furthest over its size are killed.
 
 use super::policy::{Policy, Space};
 use super::usage::UNCOUNTED;
@@ -60,13 +60,14 @@ pub(super) fn soft_volumes(
     volumes.collect()
 }
 
-/// A volume that is larger than its size, and may be.
+/// A volume that is larger than its size, and one container that writes to it.
 #[derive(Clone, Debug)]
 pub(super) struct Oversized {
     pub(super) container_id: ContainerId,
     pub(super) id: String,
     pub(super) directory: PathBuf,
     pub(super) used_bytes: u64,
+    /// Zero for a volume without a size.
     pub(super) size_bytes: u64,
 }
 
@@ -110,8 +111,8 @@ enum AfterKill {
 }
 
 impl Kills {
-    /// Chooses at most one container to kill for each disk. A kill frees no space, so a further one
-    /// is only of use if the disk keeps filling up.
+    /// Chooses the writers of at most one volume on each disk. A kill frees no space, so a further
+    /// one is only of use if the disk keeps filling up.
     pub(super) fn choose(
         &mut self,
         disks: BTreeMap<u64, ShortDisk>,
@@ -127,7 +128,9 @@ impl Kills {
                 None | Some(AfterKill::Free(_)) => {
                     let volumes = disk.volumes.iter();
                     let furthest = volumes.max_by_key(|one| one.used_bytes - one.size_bytes);
-                    chosen.extend(furthest.map(|one| (one.container_id.clone(), why(one, free))));
+                    let writers = (disk.volumes.iter())
+                        .filter(|one| furthest.is_some_and(|far| far.directory == one.directory));
+                    chosen.extend(writers.map(|one| (one.container_id.clone(), why(one, free))));
                     AfterKill::Unmeasured
                 }
             };
@@ -144,9 +147,20 @@ fn why(volume: &Oversized, free_bytes: u64) -> Termination {
         UNCOUNTED => (format!("too many files to measure for {size}MB"), size),
         _ => (format!("{used}MB of {size}MB"), used),
     };
+    let problem = match (volume.size_bytes, volume.used_bytes) {
+        (0, UNCOUNTED) => String::from(
+            "has too many files to measure: free space on the host, or move the volume",
+        ),
+        (0, _) => format!(
+            "uses the most unreserved space ({used}MB): free space on the host, or move the volume"
+        ),
+        _ => format!(
+            "is furthest over its size ({usage}): free space on the host, or raise the size and \
+             move the volume"
+        ),
+    };
     let message = format!(
-        "The host's disk is nearly full ({}MB free), and volume '{}' is furthest over its size \
-         ({usage}): free space on the host, or raise the size and move the volume",
+        "The host's disk is nearly full ({}MB free), and volume '{}' {problem}",
         free_bytes >> 20,
         volume.id
     );
@@ -163,12 +177,12 @@ mod tests {
     use super::*;
 
     /// The containers that are killed when this many MiB are free. Each volume has a name, its use
-    /// and its size.
+    /// and its size. Digits at the end of a name distinguish the writers of one volume.
     fn killed(kills: &mut Kills, free: u64, volumes: &[(&str, u64, u64)]) -> Vec<String> {
         let volume = |(name, used, size): &(&str, u64, u64)| Oversized {
             container_id: ContainerId::new(name).unwrap(),
             id: String::from(*name),
-            directory: PathBuf::new(),
+            directory: PathBuf::from(name.trim_end_matches(char::is_numeric)),
             used_bytes: used << 20,
             size_bytes: size << 20,
         };
@@ -189,6 +203,12 @@ mod tests {
             assert!(killed(kills, free, &both[..1]).is_empty());
         }
         assert_eq!(killed(kills, 93, &both[..1]), ["large"]);
+    }
+
+    #[test]
+    fn all_writers_of_a_volume_without_a_size_are_killed() {
+        let all = [("named1", 60, 0), ("sized", 1050, 1000), ("named2", 60, 0)];
+        assert_eq!(killed(&mut Kills::default(), 9, &all), ["named1", "named2"]);
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Kills containers that use more disk space than they requested.
 
+use super::named::Suspects;
 use super::oversize::{self, Kills, Oversized};
 use super::usage::UNCOUNTED;
 use crate::container::end::limitation;
@@ -12,6 +13,7 @@ use tepui_core::agent::{AgentNode, Input};
 use tepui_core::ids::ContainerId;
 use tepui_core::model::{Reason, Termination};
 use tepui_mesos::v1::DiskStatistics;
+use tepui_mesos::v1::resource::disk_info::Persistence;
 use tepui_process::driver::Handle;
 
 /// Enforces the disk quotas of all containers until the node stops, by checking their disk usage
@@ -19,6 +21,7 @@ use tepui_process::driver::Handle;
 pub async fn enforce(interval: Duration, containers: Containers, node: Handle<AgentNode>) {
     // The containers with a volume that appeared to exceed its quota and is being measured again.
     let mut suspects = BTreeSet::new();
+    let mut named_suspects = Suspects::new();
     let mut kills = Kills::default();
     loop {
         // Measurements run in the background, so poll for results more often than `interval`.
@@ -26,8 +29,14 @@ pub async fn enforce(interval: Duration, containers: Containers, node: Handle<Ag
         let measuring = containers.clone();
         let measured = tepui_spawn::spawn_blocking(move || measuring.disk_statistics()).await;
         let previous = mem::take(&mut suspects);
-        let mut oversized = Vec::new();
-        let mut ends = Vec::new();
+        let measuring = containers.clone();
+        let compare = move || measuring.excess_of_named_volumes(&named_suspects);
+        let named = tepui_spawn::spawn_blocking(compare)
+            .await
+            .unwrap_or_default();
+        named_suspects = named.suspects;
+        let mut oversized = named.tolerated;
+        let mut ends = Vec::from_iter(named.forbidden.into_iter().filter_map(end_of_writer));
         for (container_id, disks) in measured.unwrap_or_default() {
             let is_suspect = previous.contains(&container_id);
             let mut volumes = disks.iter().filter(|disk| disk.persistence.is_some());
@@ -74,6 +83,20 @@ pub async fn enforce(interval: Duration, containers: Containers, node: Handle<Ag
             }
         }
     }
+}
+
+/// The writer of a named volume whose size is enforced, and the reason for killing it.
+fn end_of_writer(volume: Oversized) -> Option<(ContainerId, Termination)> {
+    let disk = DiskStatistics {
+        persistence: Some(Persistence {
+            id: Some(volume.id),
+            ..Persistence::default()
+        }),
+        limit_bytes: Some(volume.size_bytes),
+        used_bytes: Some(volume.used_bytes),
+        ..DiskStatistics::default()
+    };
+    Some((volume.container_id, exceeded(&disk)?))
 }
 
 /// Describes `disk` if it is larger than its size, and is one of the container's `soft` volumes.
@@ -135,7 +158,6 @@ fn exceeded(disk: &DiskStatistics) -> Option<Termination> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tepui_mesos::v1::resource::disk_info::Persistence;
 
     #[test]
     fn only_those_above_their_quota_are_ended() {

@@ -1,12 +1,13 @@
 //! Fills the new volumes of a task in Docker Engine from its image.
 
 use crate::container::volumes::VolumeMount;
-use std::fs;
+use rustix::process::geteuid;
+use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use tepui_docker::{Container, Engine, SANDBOX};
-use tepui_isolation::launch::Seed;
+use tepui_isolation::launch::{Numbering, Seed};
 use tepui_mesos::v1::{self, volume};
 
 /// A volume that has never been mounted.
@@ -16,6 +17,8 @@ pub(super) struct NewVolume {
     directory: PathBuf,
     /// The volume's absolute path in the container.
     target: String,
+    /// Set for a named volume.
+    numbering: Option<Numbering>,
 }
 
 impl NewVolume {
@@ -35,6 +38,21 @@ impl NewVolume {
             staging,
             directory: found.directory.clone(),
             target: target.display().to_string(),
+            numbering: None,
+        })
+    }
+
+    /// Like [`NewVolume::of`], for a named volume.
+    pub(super) fn of_named(found: &VolumeMount<'_>, numbering: Numbering) -> Option<NewVolume> {
+        let staging = found.persistent(None).staging?;
+        if found.read_only || !staging.exists() {
+            return None;
+        }
+        Some(NewVolume {
+            staging,
+            directory: found.directory.clone(),
+            target: Path::new(SANDBOX).join(found.path).display().to_string(),
+            numbering: Some(numbering),
         })
     }
 
@@ -43,17 +61,27 @@ impl NewVolume {
         let failed =
             |error: String| format!("cannot copy the image's files into a new volume: {error}");
         let target = self.target.clone();
-        let Some(seed) = blocking(move || self.begin()).await.map_err(failed)? else {
+        let numbering = self.numbering;
+        // A tuple drops its fields in order, so an incomplete copy is deleted under the lock.
+        let Some(locked) = blocking(move || self.begin()).await.map_err(failed)? else {
             return Ok(());
         };
-        let copied = engine
-            .copy_from_image(container, &target, &seed.path())
-            .await;
+        let partial = locked.0.path();
+        let copied = engine.copy_from_image(container, &target, &partial).await;
         copied.map_err(|error| failed(error.to_string()))?;
-        blocking(move || seed.commit()).await.map_err(failed)
+        let finish = move || {
+            let (seed, lock) = locked;
+            let committed = commit(seed, numbering);
+            drop(lock);
+            committed
+        };
+        blocking(finish).await.map_err(failed)
     }
 
-    fn begin(&self) -> io::Result<Option<Seed>> {
+    fn begin(&self) -> io::Result<Option<(Seed, File)>> {
+        let Some(lock) = Seed::lock(&self.staging)? else {
+            return Ok(None);
+        };
         let Some(seed) = Seed::begin(&self.staging, &self.directory)? else {
             return Ok(None);
         };
@@ -61,9 +89,22 @@ impl NewVolume {
         let found = fs::metadata(&self.directory)?;
         fs::create_dir(seed.path())?;
         fs::set_permissions(seed.path(), fs::Permissions::from_mode(0o755))?;
-        chown(seed.path(), Some(found.uid()), Some(found.gid()))?;
-        Ok(Some(seed))
+        if self.numbering.is_none() {
+            chown(seed.path(), Some(found.uid()), Some(found.gid()))?;
+        }
+        Ok(Some((seed, lock)))
     }
+}
+
+fn commit(seed: Seed, numbering: Option<Numbering>) -> io::Result<()> {
+    if let Some(numbering) = numbering {
+        if seed.is_blank(geteuid().as_raw())? {
+            // Leave the volume to the image of another container.
+            return Ok(());
+        }
+        numbering.convert(&seed.path())?;
+    }
+    seed.commit()
 }
 
 async fn blocking<T: Send + 'static>(

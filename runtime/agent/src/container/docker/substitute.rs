@@ -145,6 +145,7 @@ mod tests {
             program: Program::Command,
             uris: Vec::new(),
             container: Some(json::decode(text.as_bytes()).unwrap()),
+            named_volumes: Vec::new(),
             command: None,
             run: Some(CommandInfo::shell("x")),
             limits: Default::default(),

@@ -133,6 +133,7 @@ impl Nested {
             },
             share: wanted.share.as_ref(),
             volumes: None,
+            named_volumes: &[],
             outlives_agent: false,
             container,
             command: &info,

@@ -6,7 +6,8 @@ use crate::container::disk::usage::UNCOUNTED;
 use crate::container::isolation::Isolator;
 use crate::container::launch::Containers;
 use crate::container::share::Share;
-use crate::container::volumes::directory_of;
+use crate::container::volumes::{directory_of, named};
+use crate::node::history::{ExecutorEntry, TaskEntry};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -32,6 +33,9 @@ pub struct VolumeStatus {
     pub(crate) used_bytes: Option<u64>,
     /// If the volume's data is missing, a message that explains what is wrong with its directory.
     missing: Option<String>,
+    /// Whether the task for which this was requested regards the volume as having no size.
+    #[serde(skip)]
+    pub(crate) is_unsized: bool,
 }
 
 impl Containers {
@@ -60,9 +64,32 @@ impl Containers {
                 size_bytes: bytes(item),
                 used_bytes,
                 missing,
+                is_unsized: false,
             })
         });
         statuses.collect()
+    }
+
+    /// Like [`Containers::volume_statuses`], for the named volumes that an executor's tasks mount.
+    pub(crate) fn statuses_of_mounts(&self, executor: &ExecutorEntry) -> Vec<VolumeStatus> {
+        let mut statuses: Vec<VolumeStatus> = Vec::new();
+        for mount in executor
+            .mounting_tasks()
+            .into_iter()
+            .flat_map(TaskEntry::mounts)
+        {
+            let kept = self.settings().volumes.kept();
+            let Some(item) = named::find(&kept, mount) else {
+                continue;
+            };
+            for mut status in self.volume_statuses(&kept.filter(|other| other == item)) {
+                status.is_unsized = mount.is_unsized == Some(true);
+                if statuses.iter().all(|other| other.id != status.id) {
+                    statuses.push(status);
+                }
+            }
+        }
+        statuses
     }
 
     /// The disk usage and the disk quota of each container. Lists only the containers that have
@@ -200,7 +227,8 @@ impl Containers {
     }
 }
 
-fn bytes(item: &Resource) -> u64 {
+/// The size of a disk resource, in bytes.
+pub(in crate::container) fn bytes(item: &Resource) -> u64 {
     match &item.value {
         Value::Scalar(megabytes) => (megabytes.to_f64() * f64::from(1 << 20)) as u64,
         _ => 0,

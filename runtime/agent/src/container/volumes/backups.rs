@@ -212,6 +212,16 @@ pub(super) fn free_bytes(path: &Path) -> io::Result<u64> {
     Ok(disk_of(path)?.usable_bytes())
 }
 
+/// The space that transfers must leave free on the disk of `path`.
+pub(super) fn reserve_bytes(path: &Path) -> io::Result<u64> {
+    let total_bytes = disk_of(path)?.total_bytes;
+    let empty = Disk {
+        total_bytes,
+        available_bytes: total_bytes,
+    };
+    Ok(total_bytes - empty.usable_bytes())
+}
+
 fn disk_of(path: &Path) -> io::Result<Disk> {
     let disk = statvfs(path)?;
     Ok(Disk {

@@ -1,14 +1,18 @@
 //! Creates, monitors and deletes the directories of volumes.
 //!
 //! A directory is created only once: if it goes missing, it is not recreated. It is deleted only by
-//! a `DESTROY` operation, which is deferred if the disk is not mounted.
+//! a `DESTROY` operation, which is deferred while the disk is not mounted, or a container mounts
+//! the volume by reference.
+
+pub(crate) mod exchange;
 
 use super::ledger::{Change, Directory, Entry, Ledger, State, key};
 use super::removal::{delete, set_aside};
-use super::{directory_of, id_of, seeds};
+use super::{directory_of, id_of, named, seeds};
 use crate::container::record;
 use crate::container::sandbox::{create_passable, create_private};
 use crate::container::user::User;
+use crate::node::history::SharedHistory;
 use axum::http::StatusCode;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, VecDeque};
@@ -18,7 +22,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
-use tepui_core::agent::Write;
+use tepui_core::agent::{Checkpoint, Write};
 use tepui_core::resources::Resources;
 use tepui_process::access::{Caller, Gate, How, Identity};
 use tepui_process::disk::replaced;
@@ -46,6 +50,10 @@ pub struct Directories {
     /// The operations that are not yet durable in the journal, oldest first. The agent bounds their
     /// number.
     changes: Mutex<VecDeque<Change>>,
+    /// The agent's reservations and volumes.
+    kept: Mutex<Resources>,
+    /// Shows which tasks mount volumes by reference.
+    history: SharedHistory,
 }
 
 #[derive(Debug, Default)]
@@ -60,18 +68,31 @@ impl Directories {
     /// Creates the manager of the volume directories below `root`, the agent's work directory. Call
     /// [`Directories::recover`] before any other method.
     #[must_use]
-    pub fn new(root: &Path, gate: Option<Gate>) -> Directories {
+    pub fn new(root: &Path, gate: Option<Gate>, history: SharedHistory) -> Directories {
         Directories {
             root: root.to_owned(),
             gate,
             ledger: Mutex::default(),
             problems: Mutex::default(),
             changes: Mutex::default(),
+            kept: Mutex::default(),
+            history,
         }
     }
 
     pub(super) fn root(&self) -> &Path {
         &self.root
+    }
+
+    /// The agent's reservations and volumes. Does not block.
+    pub(crate) fn kept(&self) -> Resources {
+        self.kept.lock().clone()
+    }
+
+    /// Whether a running container mounts this volume by reference.
+    fn is_mounted(&self, volume_dir: &Path) -> bool {
+        let history = self.history.lock();
+        history.has_mount(&|mount| named::leads_to(mount, volume_dir))
     }
 
     /// Loads the ledger that the previous agent process stored, and reconciles it with `writes`,
@@ -84,7 +105,9 @@ impl Directories {
         let mut ledger = self.ledger.lock();
         ledger.stored = read.unwrap_or_default();
         ledger.current = ledger.stored.clone();
-        ledger.current.reconcile(&self.root, writes);
+        let kept = Checkpoint::replay(writes).kept;
+        ledger.current.reconcile(&self.root, writes, &kept);
+        *self.kept.lock() = kept;
         self.store(&mut ledger);
     }
 
@@ -218,7 +241,8 @@ impl Directories {
 
     /// Notes an operation on volumes when the agent writes it to its journal. Does not block.
     pub fn note_write(&self, write: &Write) {
-        if let Write::OperationSettled { report, .. } = write {
+        if let Write::OperationSettled { report, kept } = write {
+            self.kept.lock().clone_from(kept);
             self.changes.lock().extend(Change::of(report));
         }
     }
@@ -240,6 +264,9 @@ impl Directories {
                 let id = id_of(&volume_dir);
                 tracing::warn!("cannot delete the staged files of volume '{id}': {error}");
             }
+            let key = key(&self.root, &volume_dir);
+            let exchanges = &mut ledger.current.exchanges;
+            exchanges.retain(|one| one.from != key && one.to != key);
             if is_destroy {
                 self.destroy(&mut ledger.current, &volume_dir);
             } else {
@@ -279,7 +306,8 @@ impl Directories {
         let key = key(&self.root, volume_dir);
         let mut entry = ledger.volumes.remove(&key).unwrap_or_default();
         match Directory::at(volume_dir) {
-            Ok(None) if entry.state == State::Unused => {
+            // A task that is starting must not create the directory afterwards.
+            Ok(None) if entry.state == State::Unused && !self.is_mounted(volume_dir) => {
                 return self.audit(&format!("deleted volume {id}, which was never used"));
             }
             Ok(Some(found)) if !entry.is_replaced_by(&found) => {
@@ -328,10 +356,13 @@ impl Directories {
         }
     }
 
-    /// Deletes a volume's directory. Returns whether the directory is gone.
+    /// Deletes a volume's directory, unless it is mounted. Returns whether the directory is gone.
     fn delete(&self, volume_dir: &Path) -> bool {
         let id = id_of(volume_dir);
         let path = volume_dir.display();
+        if self.is_mounted(volume_dir) {
+            return false;
+        }
         let Err(error) = delete(volume_dir) else {
             self.problems.lock().remove(volume_dir);
             self.audit(&format!("deleted volume {id} in {path}"));

@@ -24,6 +24,18 @@ pub(super) struct Ledger {
     version: RecordVersion,
     /// The entries, indexed by [`key`].
     pub(super) volumes: BTreeMap<String, Entry>,
+    /// The exchanges that have begun or were revoked, between volumes that still exist.
+    pub(super) exchanges: Vec<Exchange>,
+}
+
+/// An order to give the data of one volume to another. Both are named by their [`key`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Exchange {
+    pub(super) from: String,
+    pub(super) to: String,
+    /// Whether the order was revoked, so that it must never be carried out again.
+    pub(super) is_revoked: bool,
 }
 
 /// The ledger's record of one volume.
@@ -140,11 +152,12 @@ impl Change {
 
 impl Ledger {
     /// Reconciles the entries with the agent's journal. They can differ after a crash, after
-    /// running a release that has no ledger, or after the work directory was restored.
-    pub(super) fn reconcile(&mut self, root: &Path, writes: &[Write]) {
+    /// running a release that has no ledger, or after the work directory was restored. `kept` has
+    /// the volumes that exist after `writes`.
+    pub(super) fn reconcile(&mut self, root: &Path, writes: &[Write], kept: &Resources) {
         let states = last_states(root, writes);
         let mut previous = std::mem::take(&mut self.volumes);
-        for item in &Checkpoint::replay(writes).kept {
+        for item in kept {
             let Some(directory) = directory_of(root, item) else {
                 continue;
             };
@@ -171,6 +184,9 @@ impl Ledger {
                 self.volumes.insert(key, entry);
             }
         }
+        let exists = |key: &String| self.volumes.contains_key(key);
+        self.exchanges
+            .retain(|one| exists(&one.from) && exists(&one.to));
     }
 }
 

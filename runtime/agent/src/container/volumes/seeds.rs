@@ -8,6 +8,7 @@ use crate::container::sandbox::{create_passable, create_private};
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
+use tepui_isolation::launch::Seed;
 
 /// The directory for the marks of a disk's volumes.
 const SEEDS: &str = "volumes/seeds";
@@ -29,6 +30,14 @@ pub(super) fn mark(volume_dir: &Path) -> io::Result<()> {
     create_private(&staging)?;
     let mut parents = staging.ancestors().skip(1).take(3);
     parents.try_for_each(|parent| File::open(parent)?.sync_all())
+}
+
+/// Completes a copy from an image that a crash has interrupted. No task may use the volume.
+pub(super) fn complete(volume_dir: &Path) -> io::Result<()> {
+    if volume_dir.try_exists()? {
+        drop(Seed::begin(&staging_of(volume_dir)?, volume_dir)?);
+    }
+    Ok(())
 }
 
 /// Removes a volume's mark durably, with any files that were staged in it.

@@ -1,7 +1,11 @@
 //! Tests of volumes in temporary work directories.
 
+mod exchanges;
+mod references;
+
 use super::removal::DOOMED;
 use super::*;
+use crate::node::history::SharedHistory;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,7 +40,7 @@ fn volume_on(source: Option<&DiskSource>, id: &str, path: &str) -> Resources {
 /// its volume directories.
 fn started(root: &Path, writes: &[Write]) -> Directories {
     fs::create_dir_all(root.join("meta")).unwrap();
-    let directories = Directories::new(root, None);
+    let directories = Directories::new(root, None, SharedHistory::default());
     directories.recover(writes);
     directories.check_all();
     directories

@@ -1,5 +1,6 @@
 //! Saves the volumes of an app instance to an archive, and restores an archive into empty volumes.
 
+use super::backups::reserve_bytes;
 use super::removal::{DOOMED, create_numbered, delete_later};
 use super::{directory_of, disk_root, seeds};
 use crate::container::sandbox::create_passable;
@@ -10,7 +11,8 @@ use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tepui_core::resources::{Resource, Value};
-use tepui_images::volume::{Target, pack_copies, unpack};
+use tepui_images::volume::{Alias, Limit, Target, import, pack_copies, unpack};
+use tepui_mesos::v1::NamedVolumeMount;
 
 /// The number of wipes that are queued or running. A new volume is wiped after its creation, and
 /// that must not delete data that was restored into it in the meantime.
@@ -43,7 +45,8 @@ pub struct VolumeLocation {
     /// The volume's own directory, if `directory` is a copy of it.
     original: Option<PathBuf>,
     disk: PathBuf,
-    bytes: u64,
+    /// The volume's size. `None` if only its disk limits it.
+    bytes: Option<u64>,
 }
 
 impl VolumeLocation {
@@ -67,7 +70,7 @@ impl VolumeLocation {
             directory: directory_of(root, item)?,
             original: None,
             disk: disk_root(root, item.kind.disk.as_ref())?,
-            bytes: (mebibytes.to_f64() * f64::from(1 << 20)) as u64,
+            bytes: Some((mebibytes.to_f64() * f64::from(1 << 20)) as u64),
         })
     }
 
@@ -86,6 +89,32 @@ impl VolumeLocation {
     /// Makes [`save`] archive the files in `directory` under this volume's name.
     pub fn read_from(&mut self, directory: PathBuf) {
         self.original = Some(std::mem::replace(&mut self.directory, directory));
+    }
+
+    /// Lets the volume take more data than its resource's size.
+    pub fn remove_size(&mut self) {
+        self.bytes = None;
+    }
+
+    /// Describes the volume to the unpacker. The names may differ between a named volume and the
+    /// only volume of an app.
+    fn target(&self, staging_dir: &Path, is_alone: bool) -> io::Result<Target> {
+        let alias = if !is_alone {
+            Alias::None
+        } else if self.name == NamedVolumeMount::RESOURCE_PATH {
+            Alias::Any
+        } else {
+            Alias::Only(NamedVolumeMount::RESOURCE_PATH)
+        };
+        Ok(Target {
+            name: self.name.clone(),
+            directory: staging_dir.join(DATA),
+            alias,
+            limit: match self.bytes {
+                Some(size) => Limit::Size(size),
+                None => Limit::Reserve(reserve_bytes(staging_dir)?),
+            },
+        })
     }
 
     /// Whether the volume has no files.
@@ -116,6 +145,15 @@ pub fn save(volumes: &[VolumeLocation], sink: impl Write) -> io::Result<()> {
     )
 }
 
+/// Which program has written an archive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Format {
+    /// An agent, with [`save`].
+    Saved,
+    /// Any tar program. The archive fills one volume.
+    Tar,
+}
+
 /// An archive that is fully unpacked on disk, but not yet moved into its volumes. It is staged
 /// among the destroyed volumes, so if the agent stops now, its next start deletes the data.
 #[derive(Debug, Default)]
@@ -131,7 +169,8 @@ impl Staged {
     /// When the archive is invalid or too large, or an I/O operation fails.
     pub fn read(
         volumes: &[VolumeLocation],
-        source: impl Read,
+        source: Box<dyn Read>,
+        format: Format,
         is_trusted: bool,
     ) -> io::Result<Staged> {
         let mut staged = Staged::default();
@@ -142,11 +181,10 @@ impl Staged {
             let staging_dir = create_numbered(&volume.disk.join(DOOMED))?;
             staged.0.push((staging_dir, volume.clone()));
         }
-        let targets = staged.0.iter().map(|(staging_dir, volume)| Target {
-            name: volume.name.clone(),
-            directory: staging_dir.join(DATA),
-            bytes_max: volume.bytes,
-        });
+        let mut targets = Vec::new();
+        for (staging_dir, volume) in &staged.0 {
+            targets.push(volume.target(staging_dir, staged.0.len() == 1)?);
+        }
         // Open the staging directories before writing to them, because `syncfs` reports only write
         // errors that occur after its file was opened.
         let disks = staged
@@ -154,7 +192,14 @@ impl Staged {
             .iter()
             .map(|(staging_dir, _)| File::open(staging_dir))
             .collect::<io::Result<Vec<File>>>()?;
-        unpack(source, &Vec::from_iter(targets), is_trusted)?;
+        match (format, &targets[..]) {
+            (Format::Saved, _) => unpack(source, &targets, is_trusted)?,
+            (Format::Tar, [target]) => import(source, target, is_trusted)?,
+            (Format::Tar, _) => {
+                let why = "a tar file can be imported into only one volume";
+                return Err(io::Error::new(io::ErrorKind::InvalidData, why));
+            }
+        }
         disks.iter().try_for_each(syncfs)?;
         Ok(staged)
     }

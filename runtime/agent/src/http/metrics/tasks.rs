@@ -111,6 +111,7 @@ pub fn text(agent: &AgentHttp, caller: &Caller) -> String {
             if requested.iter().any(|item| item.kind.volume().is_some()) {
                 volumes = agent.executors.volume_statuses(&requested);
             }
+            volumes.extend(agent.executors.statuses_of_mounts(executor));
             rows.push(Row {
                 labels,
                 requested,
@@ -159,7 +160,9 @@ fn of_volumes(rows: &[Row<'_>]) -> String {
     for row in rows {
         for volume in &row.volumes {
             let id = Some(volume.id.as_str());
-            sizes += &row.sample(SIZE, id, volume.size_bytes as f64);
+            if !volume.is_unsized {
+                sizes += &row.sample(SIZE, id, volume.size_bytes as f64);
+            }
             if let Some(bytes) = volume.used_bytes {
                 used += &row.sample(USED, id, bytes as f64);
             }

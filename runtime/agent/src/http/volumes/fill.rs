@@ -1,11 +1,12 @@
 //! `/volumes/fill?role=ROLE&ids=ID,ID`, for the scheduler that moves or restores volumes. `POST`
 //! fills empty volumes from another agent's [export](super::export). `GET` checks that volumes
-//! exist with their data, and returns whether they were filled.
+//! exist with their data, and returns whether they were filled. With `&source=HOST:PORT`, it also
+//! checks that this agent can connect to that one.
 
 use super::super::AgentHttp;
 use super::backups::{Redemption, read_json, refuse_agents};
 use super::{CHUNKS_MAX, Filling, admit, on_thread, receive};
-use crate::container::volumes::transfer::VolumeLocation;
+use crate::container::volumes::transfer::{Format, VolumeLocation};
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -15,15 +16,18 @@ use serde_json::json;
 use std::collections::VecDeque;
 use std::time::Duration;
 use tepui_http::excerpt;
+use tepui_http::secure::{Expect, connect};
 use tepui_process::access::Caller;
 use tepui_process::http::ending;
-use tepui_process::http::reply::{Answered, Parameters, json};
+use tepui_process::http::reply::{Answered, Parameters, json, text};
 use tokio::sync::mpsc;
+use tokio::time::timeout;
 
 pub(super) const PATH: &str = "/volumes/fill";
 
 /// How long the other agent may take to start its response.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(60);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const FILLED_MAX: usize = 1024;
 
 /// The ids of the volumes that were filled last. An archive without files leaves no other trace.
@@ -34,6 +38,17 @@ pub(super) fn remember(ids: &[String]) {
     filled.extend(ids.iter().cloned());
     let surplus = filled.len().saturating_sub(FILLED_MAX);
     filled.drain(..surplus);
+}
+
+/// Lets a move fail before it has stopped anything.
+async fn reach(source: &str) -> Result<(), axum::response::Response> {
+    let why = match timeout(CONNECT_TIMEOUT, connect(source, &Expect::Agent)).await {
+        Ok(Ok(_)) => return Ok(()),
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => String::from("timed out"),
+    };
+    let why = format!("it cannot reach {}: {why}", excerpt(source));
+    Err(text(StatusCode::GATEWAY_TIMEOUT, why))
 }
 
 pub(super) async fn inspect(
@@ -49,6 +64,9 @@ pub(super) async fn inspect(
         !stored.iter().all(VolumeLocation::is_empty)
     });
     let has_files = has_files.await.map_err(|_| ending())?;
+    if let Some(source) = asked.get("source") {
+        reach(source).await?;
+    }
     let is_remembered = named.ids.iter().all(|id| FILLED.lock().contains(id));
     Ok(json(&json!({ "filled": has_files || is_remembered }), None))
 }
@@ -93,7 +111,7 @@ pub(super) async fn fetch(
     let is_trusted = order.keeps_set_id && caller.rights().is_admin();
     let (sender, chunks) = mpsc::channel(CHUNKS_MAX);
     // If the scheduler disconnects, both futures are dropped, and the archive is incomplete.
-    let completed = filling.complete(&agent, chunks, is_trusted);
+    let completed = filling.complete(&agent, chunks, Format::Saved, is_trusted);
     let ((), completed) = tokio::join!(receive(archive, sender), completed);
     completed?;
     Ok(json(&json!({}), None))

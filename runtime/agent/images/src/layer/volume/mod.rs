@@ -6,11 +6,13 @@
 //! A volume's contents are not trusted, and neither is an archive. Both packing and unpacking work
 //! relative to open directories, resolve one path component at a time, and never follow symlinks.
 
+mod import;
 mod pack;
 mod unpack;
 
+pub use import::import;
 pub use pack::{pack, pack_copies};
-pub use unpack::{Target, unpack};
+pub use unpack::{Alias, Limit, Target, unpack};
 
 use crate::digest::Hasher;
 use crate::error::excerpt;

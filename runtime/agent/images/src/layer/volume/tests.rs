@@ -7,6 +7,8 @@ use std::process::Command;
 use std::time::{Duration, SystemTime};
 use tar::EntryType;
 
+mod imports;
+
 const HOLE: u64 = 9 << 30;
 
 fn packed(directory: &Path) -> Vec<u8> {
@@ -19,7 +21,8 @@ fn restore(archive: &[u8], directory: &Path, trusts_programs: bool) -> Result<()
     let target = Target {
         name: "data".into(),
         directory: directory.into(),
-        bytes_max: 1 << 20,
+        alias: Alias::None,
+        limit: Limit::Size(1 << 20),
     };
     unpack(archive, &[target], trusts_programs).map_err(|error| error.to_string())
 }
@@ -166,7 +169,8 @@ fn an_archive_must_have_each_volume_also_if_that_was_never_used() {
         ["data", "logs"].map(|name| Target {
             name: name.into(),
             directory: root.path().join(format!("{attempt}-{name}")),
-            bytes_max: 1 << 20,
+            alias: Alias::None,
+            limit: Limit::Size(1 << 20),
         })
     };
     unpack(&archive[..], &targets("one")[..1], true).unwrap();
@@ -181,4 +185,32 @@ fn an_archive_must_have_each_volume_also_if_that_was_never_used() {
     reversed.reverse();
     let refusal = unpack(&archive[..], &reversed, true).unwrap_err();
     assert!(refusal.to_string().contains("lacks the volume logs"));
+}
+
+#[test]
+fn a_single_volume_is_restored_under_an_alias() {
+    let root = tempfile::tempdir().unwrap();
+    let mut count = 0;
+    let mut restore = |names: &[&str], alias| {
+        let volumes = names
+            .iter()
+            .map(|name| (String::from(*name), root.path().join("unused")));
+        let mut archive = Vec::new();
+        pack(&Vec::from_iter(volumes), &mut archive).unwrap();
+        count += 1;
+        let target = Target {
+            name: "own".into(),
+            directory: root.path().join(count.to_string()),
+            alias,
+            limit: Limit::Reserve(0),
+        };
+        let result = unpack(&archive[..], &[target], true);
+        result.map_err(|error| error.to_string())
+    };
+    assert_eq!(restore(&["data"], Alias::Any), Ok(()));
+    assert_eq!(restore(&["named"], Alias::Only("named")), Ok(()));
+    let other = restore(&["data"], Alias::Only("named")).unwrap_err();
+    assert!(other.contains("no such volume, only own"), "{other}");
+    let two = restore(&["data", "logs"], Alias::Any).unwrap_err();
+    assert!(two.contains("several volumes"), "{two}");
 }

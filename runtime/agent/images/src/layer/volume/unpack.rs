@@ -5,8 +5,8 @@ use super::super::{attributes, refused};
 use super::{CHECKSUM, Checking, DEPTH_MAX, about, is_copied, trailer};
 use crate::digest::Hasher;
 use rustix::fs::{
-    AtFlags, FileType, Mode, OFlags, Timespec, Timestamps, chmodat, chownat, linkat, mkdirat,
-    mknodat, openat, statat, symlinkat, utimensat,
+    AtFlags, FileType, Mode, OFlags, Timespec, Timestamps, chmodat, chownat, fstatvfs, linkat,
+    mkdirat, mknodat, openat, statat, symlinkat, utimensat,
 };
 use rustix::process::{Gid, Uid, geteuid};
 use std::fs::File;
@@ -22,6 +22,9 @@ const FILE_BYTES_MIN: u64 = 128;
 /// trailing garbage.
 const END_BYTES_MAX: u64 = super::TRAILER as u64 + 1;
 
+/// How many bytes are written between two checks of the free space.
+const CHECK_BYTES: u64 = 1 << 20;
+
 const DAMAGED: &str =
     "the archive is truncated or damaged, or was not made by `tepui volumes save`";
 
@@ -32,8 +35,40 @@ pub struct Target {
     pub name: String,
     /// The directory to create. No other process may have access to the parent directory.
     pub directory: PathBuf,
-    /// The most disk space that the files may take.
-    pub bytes_max: u64,
+    /// Under which other names the archive may have the volume.
+    pub alias: Alias,
+    /// How much disk space the files may take.
+    pub limit: Limit,
+}
+
+/// The other names that a [`Target`] accepts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Alias {
+    /// No other name.
+    None,
+    /// This name.
+    Only(&'static str),
+    /// Every name.
+    Any,
+}
+
+/// What bounds the files of a [`Target`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Limit {
+    /// The volume's size, in bytes.
+    Size(u64),
+    /// The number of bytes that must stay free on the disk.
+    Reserve(u64),
+}
+
+impl Target {
+    fn accepts(&self, name: &[u8]) -> bool {
+        match self.alias {
+            Alias::Any => true,
+            Alias::Only(alias) if alias.as_bytes() == name => true,
+            Alias::Only(_) | Alias::None => self.name.as_bytes() == name,
+        }
+    }
 }
 
 /// Unpacks each volume of the archive into the new directory of its target. Unless
@@ -51,23 +86,11 @@ pub fn unpack(source: impl Read, targets: &[Target], trusts_programs: bool) -> i
         tail: Vec::new(),
     };
     let mut archive = Archive::new(&mut checking);
-    let mut unpacker = Unpacker {
-        targets,
-        trusts_programs,
-        open: Vec::new(),
-        used: 0,
-        bytes_max: 0,
-        buffer: vec![0; 128 << 10],
-    };
+    let mut unpacker = Unpacker::new(targets, trusts_programs, DAMAGED);
     loop {
-        let member = archive.next().map_err(|error| match error.to_string() {
-            why if why.bytes().all(|byte| matches!(byte, b' '..=b'~')) => {
-                refused(format!("{DAMAGED}: {why}"))
-            }
-            // Leave out the parser's message. It quotes the header's name field, which is garbage
-            // if the input is not a tar archive, for example a compressed file.
-            _ => refused(DAMAGED),
-        })?;
+        let member = archive
+            .next()
+            .map_err(|error| unreadable(DAMAGED, &error))?;
         let member = member.ok_or_else(|| refused(DAMAGED))?;
         if member.name == CHECKSUM && member.kind.is_file() {
             break;
@@ -92,19 +115,47 @@ pub fn unpack(source: impl Read, targets: &[Target], trusts_programs: bool) -> i
     }
 }
 
-struct Unpacker<'a> {
+/// The error for an archive that cannot be parsed. It starts with `summary`.
+pub(super) fn unreadable(summary: &str, error: &io::Error) -> io::Error {
+    let why = error.to_string();
+    if why.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
+        return refused(format!("{summary}: {why}"));
+    }
+    // Leave out the parser's message. It quotes the header's name field, which is garbage if the
+    // input is not a tar archive, for example a compressed file.
+    refused(summary)
+}
+
+pub(super) struct Unpacker<'a> {
     targets: &'a [Target],
     trusts_programs: bool,
     /// The open ancestor directories of the current member, starting with the volume's root.
-    open: Vec<(File, Member)>,
+    pub(super) open: Vec<(File, Member)>,
     /// The disk space that the current volume uses so far, and its limit.
     used: u64,
-    bytes_max: u64,
+    limit: Limit,
+    /// How many bytes may be added before the disk's free space is checked again.
+    unchecked: u64,
+    /// What an error says first if a member's contents cannot be read.
+    damaged: &'static str,
     buffer: Vec<u8>,
 }
 
-impl Unpacker<'_> {
-    fn add(&mut self, member: Member, content: &mut impl Read) -> io::Result<()> {
+impl<'a> Unpacker<'a> {
+    pub(super) fn new(targets: &'a [Target], trusts_programs: bool, damaged: &'static str) -> Self {
+        Unpacker {
+            targets,
+            trusts_programs,
+            open: Vec::new(),
+            used: 0,
+            limit: Limit::Size(0),
+            unchecked: 0,
+            damaged,
+            buffer: vec![0; 128 << 10],
+        }
+    }
+
+    pub(super) fn add(&mut self, member: Member, mut content: &mut dyn Read) -> io::Result<()> {
         let path = parts(&member.name)?;
         let (name, around) = path.split_last().expect("a split has a part");
         self.close(around.len())?;
@@ -128,7 +179,7 @@ impl Unpacker<'_> {
                 self.hard_link(&parent, name, &member)?;
                 return self.take(FILE_BYTES_MIN);
             }
-            EntryType::Regular => self.file(&parent, name, &member, content)?,
+            EntryType::Regular => self.file(&parent, name, &member, &mut content)?,
             EntryType::Symlink => symlinkat(member.link.as_slice(), &parent, *name)?,
             EntryType::Fifo => mknodat(&parent, *name, FileType::Fifo, Mode::RUSR, 0)?,
             _ => return Err(refused("it is not a file, directory, link or pipe")),
@@ -141,21 +192,25 @@ impl Unpacker<'_> {
     fn begin(&mut self, member: Member) -> io::Result<()> {
         let name = member.name.strip_suffix(b"/").unwrap_or(&member.name);
         let mut targets = self.targets.iter();
-        let target = targets.find(|target| member.kind.is_dir() && target.name.as_bytes() == name);
+        let target = targets.find(|target| member.kind.is_dir() && target.accepts(name));
         let Some(target) = target else {
             let names = Vec::from_iter(self.targets.iter().map(|target| target.name.as_str()));
             let names = names.join(", ");
             return Err(refused(format!("the app has no such volume, only {names}")));
         };
+        if target.directory.try_exists()? {
+            let why = "the archive has several volumes, but only one can be restored here";
+            return Err(refused(why));
+        }
         std::fs::create_dir(&target.directory)?;
-        (self.used, self.bytes_max) = (0, target.bytes_max);
+        (self.used, self.limit) = (0, target.limit);
         self.open.push((File::open(&target.directory)?, member));
         Ok(())
     }
 
     /// Finishes all but the first `kept` open directories. Their metadata is set last, because
     /// adding contents would change their times, and the contents would inherit their ACLs.
-    fn close(&mut self, kept: usize) -> io::Result<()> {
+    pub(super) fn close(&mut self, kept: usize) -> io::Result<()> {
         while self.open.len() > kept {
             let (directory, member) = self.open.pop().expect("the list is not empty");
             let described = set_attributes(&directory, &member)
@@ -196,7 +251,7 @@ impl Unpacker<'_> {
         loop {
             let count = content
                 .read(&mut self.buffer)
-                .map_err(|error| refused(format!("{DAMAGED}: {error}")))?;
+                .map_err(|error| refused(format!("{}: {error}", self.damaged)))?;
             if count == 0 {
                 return Ok(());
             }
@@ -229,13 +284,41 @@ impl Unpacker<'_> {
 
     fn take(&mut self, bytes: u64) -> io::Result<()> {
         self.used += bytes;
-        match self.used > self.bytes_max {
-            true => Err(refused(format!(
-                "the data needs more than the volume's {} MiB: raise persistent.size first",
-                self.bytes_max >> 20
-            ))),
-            false => Ok(()),
+        match self.limit {
+            Limit::Size(size) if self.used > size => {
+                // Only a named volume accepts every name.
+                let setting = match self.targets[0].alias {
+                    Alias::Any => "its size",
+                    Alias::Only(_) | Alias::None => "persistent.size",
+                };
+                Err(refused(format!(
+                    "the data needs more than the volume's {} MiB: raise {setting} first",
+                    size >> 20
+                )))
+            }
+            Limit::Size(_) => Ok(()),
+            Limit::Reserve(reserve) => self.keep_free(reserve, bytes),
         }
+    }
+
+    /// Fails if `bytes` more would leave less than `reserve` free on the volume's disk.
+    fn keep_free(&mut self, reserve: u64, bytes: u64) -> io::Result<()> {
+        if let Some(left) = self.unchecked.checked_sub(bytes) {
+            self.unchecked = left;
+            return Ok(());
+        }
+        let disk = fstatvfs(&self.open[0].0)?;
+        let usable = (disk.f_bavail.saturating_mul(disk.f_frsize)).saturating_sub(reserve);
+        // `bytes` may be a whole file that is already on the disk.
+        let needed = bytes.min(CHECK_BYTES);
+        let Some(left) = usable.checked_sub(needed) else {
+            return Err(refused(format!(
+                "the data does not fit on the host's disk, where {} MiB must stay free",
+                reserve >> 20
+            )));
+        };
+        self.unchecked = left.min(CHECK_BYTES);
+        Ok(())
     }
 
     /// Sets the owner, the time and the mode of what was just created under this name.
@@ -271,7 +354,7 @@ impl Unpacker<'_> {
 
 /// Splits a member's name into its components. Unlike in an image layer, each must be an ordinary
 /// file name, so `..` is rejected.
-fn parts(name: &[u8]) -> io::Result<Vec<&[u8]>> {
+pub(super) fn parts(name: &[u8]) -> io::Result<Vec<&[u8]>> {
     let name = name.strip_suffix(b"/").unwrap_or(name);
     let parts = Vec::from_iter(name.split(|byte| *byte == b'/').take(DEPTH_MAX + 2));
     if parts.iter().any(|part| matches!(*part, b"" | b"." | b"..")) {
@@ -283,7 +366,7 @@ fn parts(name: &[u8]) -> io::Result<Vec<&[u8]>> {
     }
 }
 
-fn open_directory(parent: impl AsFd, name: &[u8]) -> io::Result<File> {
+pub(super) fn open_directory(parent: impl AsFd, name: &[u8]) -> io::Result<File> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     Ok(openat(parent, name, flags, Mode::empty())?.into())
 }

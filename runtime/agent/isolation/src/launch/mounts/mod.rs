@@ -4,6 +4,7 @@
 //! processes cannot interfere by changing paths.
 
 mod cover;
+mod named;
 mod owner;
 mod persistent;
 mod read_only;
@@ -14,6 +15,7 @@ mod tree;
 mod volumes;
 
 pub use cover::uncover;
+pub use named::{Numbering, unshift};
 pub(super) use owner::{give, give_output, set_owner};
 pub(super) use root::try_layer;
 pub use seed::Seed;

@@ -7,7 +7,7 @@
 //! gains nothing except the files of a volume to which it may already write.
 
 use super::super::{Explain, user};
-use super::owner::{change_owners, has_other_names};
+use super::owner::{change_owners, has_other_names, set_owner};
 use super::{Owned, Tree};
 use crate::spec::{ContainerSpec, IdMap};
 use rustix::fs::{Stat, XattrFlags, fgetxattr, flistxattr, fsetxattr, fstat};
@@ -115,8 +115,15 @@ pub(super) fn hand_over(
     let on_host = account.on_host(spec.id_map)?;
     let ids = spec.id_map.unwrap_or(UNMAPPED);
     for volume in volumes {
-        let member = volume.persistent.and_then(|own| own.member);
-        let attribute = attribute_of(member.as_deref());
+        let persistent = volume.persistent.unwrap_or_default();
+        if persistent.is_named {
+            if persistent.is_empty {
+                give_unused(&volume.file, ids.first, on_host)
+                    .cannot("give a volume to the program's user")?;
+            }
+            continue;
+        }
+        let attribute = attribute_of(persistent.member.as_deref());
         let history = read_history(&volume.file, &attribute).cannot("read a volume's users")?;
         let found = fstat(&volume.file).cannot("find a volume's owner")?;
         let user = account.ids.uid;
@@ -144,6 +151,18 @@ pub(super) fn hand_over(
     Ok(others)
 }
 
+/// Gives an empty named volume to `owner`, unless it has had a user or comes from an image. `root`
+/// is the id of the containers' root user. All ids are those on the disk.
+pub(super) fn give_unused(volume: &OwnedFd, root: u32, owner: (u32, u32)) -> Result<(), Errno> {
+    let history = read_history(volume, USER)?;
+    let is_used = history.previous.is_some() || history.others > 0 || history.is_seeded;
+    if is_used || fstat(volume)?.st_uid != root {
+        return Ok(());
+    }
+    set_owner(volume, owner.0, Some(owner.1))?;
+    store(volume, USER, &(owner.0 - root).to_string())
+}
+
 impl Change {
     /// A file's new owner. `user` has the host's ids of the container's user and group.
     fn owner_of(self, file: &Stat, ids: IdMap, user: (u32, u32)) -> Option<(u32, u32)> {
@@ -166,7 +185,7 @@ impl Change {
 }
 
 /// The container's id for an id of the host.
-fn inside(ids: IdMap, on_host: u32) -> Option<u32> {
+pub(super) fn inside(ids: IdMap, on_host: u32) -> Option<u32> {
     on_host.checked_sub(ids.first).filter(|id| *id < ids.count)
 }
 

@@ -22,6 +22,11 @@ pub(super) fn disable_links(mount: &OwnedFd) -> Result<(), String> {
     remount(mount, MountFlags::NOSYMFOLLOW).cannot("disable the links in a mount")
 }
 
+/// Disables the set-user-id programs and the devices in one attached mount. `mount` is its root.
+pub(super) fn disable_privileges(mount: &OwnedFd) -> Result<(), String> {
+    remount(mount, MountFlags::NOSUID | MountFlags::NODEV).cannot("restrict a mount")
+}
+
 fn remount(mount: &OwnedFd, added: MountFlags) -> Result<(), Errno> {
     // A remount must repeat the mount's existing flags, or the kernel clears them.
     let settings = fstatvfs(mount)?.f_flag;

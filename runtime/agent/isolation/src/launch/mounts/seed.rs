@@ -44,11 +44,10 @@ pub(super) fn new_volumes(spec: &ContainerSpec, image: &Tree) -> Result<Vec<File
     let root = spec.id_map.map_or(0, |map| map.first);
     let mut locks = Vec::new();
     for (staging, binds) in volumes {
-        let lock = match File::open(staging) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-            lock => lock.cannot(format_args!("open {}", staging.display()))?,
+        let what = format!("lock {}", staging.display());
+        let Some(lock) = Seed::lock(staging).cannot(what)? else {
+            continue;
         };
-        flock(&lock, FlockOperation::LockExclusive).cannot("lock a new volume")?;
         fill(staging, &binds, image, root).cannot("copy the image's files into a new volume")?;
         locks.push(lock);
     }
@@ -59,7 +58,7 @@ pub(super) fn new_volumes(spec: &ContainerSpec, image: &Tree) -> Result<Vec<File
 fn fill(staging: &Path, binds: &[&Bind], image: &Tree, root: u32) -> io::Result<()> {
     let volume = &binds[0].source;
     let mut uses = binds.iter().filter_map(|bind| bind.persistent.as_ref());
-    let is_shared = uses.any(|one| one.member.is_some());
+    let is_shared = uses.any(|one| one.member.is_some() || one.is_named);
     let Some(seed) = Seed::begin(staging, volume)? else {
         return Ok(());
     };
@@ -76,7 +75,7 @@ fn fill(staging: &Path, binds: &[&Bind], image: &Tree, root: u32) -> io::Result<
         }
     }
     if is_shared {
-        // Leave the volume to the images of the group's other members.
+        // Leave the volume to the images of the other containers.
         return Ok(());
     }
     // As in Docker, so that a program that starts as root can hand a subdirectory to another user.
@@ -109,6 +108,20 @@ pub struct Seed {
 }
 
 impl Seed {
+    /// Waits until no other process fills the volume, and keeps them from it until the returned
+    /// file is closed. Returns `None` if the volume is not new.
+    ///
+    /// # Errors
+    /// If an I/O operation fails.
+    pub fn lock(staging: &Path) -> io::Result<Option<File>> {
+        let lock = match File::open(staging) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            lock => lock?,
+        };
+        rustix::io::retry_on_intr(|| flock(&lock, FlockOperation::LockExclusive))?;
+        Ok(Some(lock))
+    }
+
     /// Starts to fill `volume`, or returns `None` if it is not new. Completes or discards what an
     /// interrupted attempt has left. No other process may do the same meanwhile.
     ///
@@ -137,6 +150,14 @@ impl Seed {
     #[must_use]
     pub fn path(&self) -> PathBuf {
         self.staging.join(PARTIAL)
+    }
+
+    /// Whether the copy is a mere mount point: empty, with the owner `root` and the mode 0755.
+    ///
+    /// # Errors
+    /// If an I/O operation fails.
+    pub fn is_blank(&self, root: u32) -> io::Result<bool> {
+        is_mount_point(&self.path(), root)
     }
 
     /// Gives the volume the owner, mode and files of the copy, durably.
@@ -279,6 +300,7 @@ mod tests {
             persistent: Some(Persistent {
                 member: member.map(String::from),
                 staging: Some(host.path().join("staging")),
+                ..Persistent::default()
             }),
             ..Bind::default()
         };

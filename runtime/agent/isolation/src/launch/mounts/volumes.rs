@@ -2,7 +2,7 @@
 
 use super::super::Explain;
 use super::tree::Tree;
-use super::{cover, filesystem, read_only, root};
+use super::{cover, filesystem, named, read_only, root};
 use crate::spec::{Bind, Mount, Persistent, Secret, Tmpfs};
 use rustix::fs::{AtFlags, Mode, OFlags, ResolveFlags, chmodat, fstat, open, openat};
 use rustix::io::Errno;
@@ -24,6 +24,8 @@ pub(super) struct Volume<'a> {
     owned: Option<Owned>,
     /// Whether the volume belongs to the container, so that mount points may be created in it.
     is_own: bool,
+    /// Whether the files of an image's root appear as those of the host's root.
+    is_unshifted: bool,
 }
 
 /// A file or directory that gets its owner once the container's accounts can be looked up.
@@ -64,6 +66,7 @@ pub(super) fn prepare(mounts: &[Mount]) -> Result<Vec<Volume<'_>>, String> {
             access: Access::Write,
             owned: None,
             is_own: false,
+            is_unshifted: false,
         }),
     });
     opened.collect()
@@ -78,6 +81,9 @@ pub(super) fn attach(volumes: Vec<Volume<'_>>, tree: &mut Tree) -> Result<Vec<Ow
             inherit_mode(&volume, tree)?;
         }
         tree.attach(&volume.mount, volume.target)?;
+        if volume.is_unshifted {
+            read_only::disable_privileges(&volume.mount)?;
+        }
         match volume.access {
             Access::Write | Access::WriteAsHidden => {}
             Access::WriteWithoutLinks => read_only::disable_links(&volume.mount)?,
@@ -127,6 +133,9 @@ fn bind(bind: &Bind) -> Result<Volume<'_>, String> {
     let mut flags = COPY | OpenTreeFlags::AT_EMPTY_PATH;
     flags.set(OpenTreeFlags::AT_RECURSIVE, bind.recursive);
     let mount = open_tree(&source, "", flags).cannot(&what)?;
+    if let Some(namespace) = &bind.unshifted_by {
+        named::unshift(&mount, namespace)?;
+    }
     let owned = match bind.owned {
         // Reopen the source for changing its owner later. That must go through the host's mount,
         // which is not read-only, and needs a descriptor without `O_PATH`.
@@ -148,6 +157,7 @@ fn bind(bind: &Bind) -> Result<Volume<'_>, String> {
             persistent: bind.persistent.clone(),
         }),
         is_own: bind.owned,
+        is_unshifted: bind.unshifted_by.is_some(),
     })
 }
 
@@ -172,6 +182,7 @@ fn tmpfs(directory: &Tmpfs) -> Result<Volume<'_>, String> {
         },
         owned: None,
         is_own: true,
+        is_unshifted: false,
     })
 }
 
@@ -213,5 +224,6 @@ fn in_memory<'a>(
             persistent: None,
         }),
         is_own: false,
+        is_unshifted: false,
     })
 }
