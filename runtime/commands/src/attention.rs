@@ -5,6 +5,7 @@ use crate::failure::{Failure, code};
 use crate::list::{ListRequest, first, term};
 use crate::session::{Session, encoded};
 use crate::text::{command, counted};
+use crate::things::volumes;
 use serde::de::DeserializeOwned;
 use std::time::Duration;
 use tepui_api::faults::notes::{OFFERS_HOARDED, TASKS_FAILED, UNCHECKED};
@@ -13,7 +14,7 @@ use tepui_api::faults::{Fault, operations};
 use tepui_api::model::Family;
 use tepui_api::query::LIMIT_MAX;
 use tepui_api::schedulers::{
-    AppsWithAlerts, Job, Rows, Scheduler, TROUBLED_APPS, TROUBLED_JOBS, TROUBLED_MAX,
+    AppsWithAlerts, Job, Rows, Scheduler, TROUBLED_APPS, TROUBLED_JOBS, TROUBLED_MAX, named_volumes,
 };
 use tepui_api::text::ended;
 use tepui_api::view::{AgentRow, ClaimRow, List, OperationRow, Overview, TaskRow};
@@ -46,6 +47,10 @@ pub fn complete(
         if let Ok(found) = session.view::<List<OperationRow>>(&path) {
             view.notes
                 .extend(operations::notes(&found.items, session.now()));
+        }
+        let scheduler = &list.rows.scheduler;
+        if let Ok(all) = volumes::matching(session, &scheduler.framework_id, "") {
+            view.notes.extend(named_volumes::notes(&all, scheduler));
         }
     }
     let jobs = lists::<Rows<Job>>(

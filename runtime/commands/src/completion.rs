@@ -7,7 +7,7 @@ use crate::contexts::{Contexts, To, target_within};
 use crate::failure::Failure;
 use crate::list::{ListRequest, first, term};
 use crate::session::Session;
-use crate::things::{agents, frameworks, offers, operations, roles, tasks};
+use crate::things::{agents, frameworks, offers, operations, roles, tasks, volumes};
 use crate::world::Environment;
 use clap::{Arg, Args, Command, ValueEnum};
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate, complete};
@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_millis(300);
 const NAMES: usize = 50;
 
 /// The names of the values that are completed with names from the cluster or the contexts.
-const KINDS: [&str; 7] = [
+const KINDS: [&str; 8] = [
     "TASK",
     "AGENT",
     "FRAMEWORK",
@@ -29,6 +29,7 @@ const KINDS: [&str; 7] = [
     "OFFER",
     "OPERATION",
     "CONTEXT",
+    "VOLUME",
 ];
 
 /// The first character of a shell completion candidate that is only a placeholder. Such a candidate
@@ -133,7 +134,10 @@ fn marked(arg: Arg) -> Arg {
         .and_then(|names| names.first())
         .map(ToString::to_string)
         .unwrap_or_default();
-    let kind = kind.split(':').next().unwrap_or_default().to_string();
+    let kind = match kind.starts_with("VOLUME|") {
+        true => String::from("VOLUME"),
+        false => kind.split(':').next().unwrap_or_default().to_string(),
+    };
     if !KINDS.contains(&&*kind) {
         return arg;
     }
@@ -227,6 +231,10 @@ fn names(
         target,
         timeout: TIMEOUT,
     };
+    if kind == "VOLUME" {
+        let found = volumes::matching(session, "", begin)?.into_iter();
+        return Ok(fitting(found.map(|volume| volume.name), begin));
+    }
     let filter = |field: &str| match begin {
         "" => String::new(),
         begin => term(field, ':', begin),

@@ -14,8 +14,8 @@ use tepui_api::view::{FrameworkRow, RoleRow, Stops, TaskRow, Why, WhyQuestion};
 /// Flags of `tepui why`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Flags {
-    /// A framework, role, app, job, submission or task. If the name is ambiguous, use one of the
-    /// flags instead.
+    /// A framework, role, app, job, submission, named volume or task. If the name is ambiguous, use
+    /// one of the flags instead.
     name: Option<String>,
     /// A framework's name or ID.
     #[arg(long)]

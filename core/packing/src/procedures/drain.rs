@@ -107,7 +107,7 @@ impl Survey {
                 // This belongs to an app, but is an idle volume or a task that has just stopped.
                 None if applications.contains(&*task.application) => continue,
                 None => Fate::Foreign,
-                Some(app) if app.rules.app.is_resident() => Fate::HasVolume,
+                Some(app) if app.rules.app.is_bound_to_host() => Fate::HasVolume,
                 Some(app) if app.rules.app.every_agent => Fate::OnEveryAgent,
                 Some(app) if stuck.contains(&index) => {
                     outlook.without_capacity.insert(app.key.clone());

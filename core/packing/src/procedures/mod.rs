@@ -64,7 +64,7 @@ impl SurveyedApp {
     /// Whether the scheduler can move the app's tasks to other agents.
     #[must_use]
     pub fn can_move(&self) -> bool {
-        !self.rules.app.is_resident() && !self.rules.app.every_agent
+        !self.rules.app.is_bound_to_host() && !self.rules.app.every_agent
     }
 
     /// Whether the app is on the cluster network or has `publish`.

@@ -30,7 +30,8 @@ fn effects(all: &Listed, agents: &[String]) -> Vec<String> {
     let is_affected = |one: &&Volume| {
         agents.contains(&one.agent_id) && ["used", "idle"].contains(&one.state.as_str())
     };
-    let affected: Vec<&Volume> = all.volumes.iter().filter(is_affected).collect();
+    let volumes = all.volumes.iter().chain(&all.named_volumes);
+    let affected: Vec<&Volume> = volumes.filter(is_affected).collect();
     let mut effects = Vec::new();
     if all.reclaims_early.is_none() && !affected.is_empty() {
         let apps = affected
@@ -44,8 +45,13 @@ fn effects(all: &Listed, agents: &[String]) -> Vec<String> {
         )];
     }
     for volume in affected.iter().take(NAMED) {
-        let app = start(&volume.app_id, 100);
-        effects.push(if all.keep_seconds == 0 && volume.state == "used" {
+        let app = start(volume.owner(), 100);
+        effects.push(if volume.name.is_some() {
+            format!(
+                "Warning: the volume {app} is there. Its apps and jobs wait until the host \
+                 returns, or until you run `tepui volumes restore` or `tepui volumes set-aside`."
+            )
+        } else if all.keep_seconds == 0 && volume.state == "used" {
             format!(
                 "Warning: {app} restarts on an EMPTY volume, because its scheduler runs without \
                  --keep_volumes."
@@ -90,6 +96,14 @@ mod tests {
         assert!(first_effect(0, "used").contains("/db restarts on an EMPTY volume"));
         assert!(first_effect(0, "idle").contains("waits until the host returns"));
         assert!(first_effect(60, "used").contains("waits until the host returns"));
+    }
+
+    #[test]
+    fn a_named_volume_waits_even_without_keep_volumes() {
+        let volume = json!({ "name": "/shop/data", "agentId": "S1", "state": "used" });
+        let all = json!({ "keepSeconds": 0, "reclaimsEarly": false, "namedVolumes": [volume] });
+        let effects = effects(&volumes(all), &["S1".to_string()]);
+        assert!(effects[0].contains("/shop/data is there. Its apps and jobs wait"));
     }
 
     #[test]

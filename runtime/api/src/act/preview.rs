@@ -50,6 +50,10 @@ pub struct Preview {
     /// For `start-drain`: names some of the apps that are taken off the agents first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub routed_apps: Option<String>,
+    /// The named volumes and apps that would start empty while the change leaves data behind. The
+    /// change is refused unless its `start_empty` lists them all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub needs_order: Vec<String>,
     /// The pending capacity check, and the index in `effects` where its result goes.
     #[serde(skip)]
     pub room: Option<(usize, RoomQuestion)>,

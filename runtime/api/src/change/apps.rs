@@ -1,7 +1,7 @@
 //! Plans changes to apps. The effects of a change are determined by asking the scheduler for a dry
 //! run.
 
-use super::{Change, NAMED, Plan, REPLACES, compare, rollout, volumes};
+use super::{Change, NAMED, Plan, REPLACES, compare, rollout, separation, volumes};
 use crate::answer::Refusal;
 use crate::schedulers::apps::{absolute, definition_at, found, path, unknown};
 use crate::schedulers::definitions::{definition, lift_labels};
@@ -61,6 +61,14 @@ impl Sides {
     fn replace(&mut self, new: Option<App>) {
         self.new = new;
         let Some(new) = &mut self.new else { return };
+        let mounted = self.old.iter().flat_map(App::mounts);
+        for mount in new.container.iter_mut().flat_map(|own| &mut own.mounts) {
+            // The scheduler stores the full name of a volume that the definition names briefly.
+            let end = format!("/{}", mount.volume);
+            if let Some(old) = mounted.clone().find(|old| old.volume.ends_with(&end)) {
+                mount.volume.clone_from(&old.volume);
+            }
+        }
         // With no instances, the app is suspended.
         let Some(rules) = new.autoscale.as_ref().filter(|_| new.instances > 0) else {
             return;
@@ -95,7 +103,11 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Res
             // the URL path, which already contains that id.
             let mut group = definition.clone();
             group["id"] = json!(id);
-            put(path("groups", &id), &group)
+            // Otherwise a group without the key `volumes` would keep its volumes.
+            put(
+                format!("{}?partialUpdate=false", path("groups", &id)),
+                &group,
+            )
         }
         Change::Scale { instances, .. } => put(own.clone(), &json!({ "instances": instances })),
         Change::Revert { version, .. } => put(own.clone(), &json!({ "version": version })),
@@ -147,6 +159,7 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Res
         plan.say("A deployment is in progress. It stops where it is, and this one takes over.");
     }
     say_effects(&mut plan, to, change, &current, sides, forced)?;
+    separation::describe(&mut plan, to, change, &current, &report)?;
     plan.planned.only_adds &= !is_locked && plan.planned.preview.ends == 0;
     plan.expect(&(current["version"].as_str(), is_locked));
     Ok(plan)
@@ -430,7 +443,7 @@ fn say_steps(plan: &mut Plan, reply: &Reply, change: &Change, sides: &Sides) -> 
 /// Describes the minimum and maximum number of instances during a rolling update, with a leading
 /// space.
 fn limits([old, new]: [&App; 2], instances: u64) -> Option<String> {
-    let has_volumes = old.is_resident() || new.is_resident();
+    let has_volumes = old.is_resident() || new.is_bound_to_host();
     let limits = UpgradeLimits::of(new, usize::try_from(instances).ok()?);
     let least = limits.min_healthy;
     let most = match limits.allows_one_more {
@@ -472,7 +485,7 @@ fn of_deployment(change: &Change, to: &mut Connection<'_>) -> Result<Plan, Stop>
     let delete = |query: &str| Call::new("DELETE", format!("{own}{query}"), None);
     let [current, dry_run] = to.ask([
         Call::get(format!("{own}?embed=tepui")),
-        delete("?dryRun=true"),
+        delete("?dryRun=true&embed=tepui"),
     ])?;
     let current: Deployment = current.read()?;
     let what = current.subject();
@@ -484,6 +497,9 @@ fn of_deployment(change: &Change, to: &mut Connection<'_>) -> Result<Plan, Stop>
     let mut plan = Plan::new(["Roll back", "Rolled back"], &what, delete(""));
     plan.say("The definitions from before the deployment are deployed again.");
     say_steps(&mut plan, dry_run, change, &Sides::default())?;
+    let DryRun { tepui: report, .. } = dry_run.read()?;
+    plan.warn(&report.hints);
+    separation::describe(&mut plan, to, change, &Value::Null, &report)?;
     Ok(plan)
 }
 

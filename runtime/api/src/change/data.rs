@@ -1,4 +1,5 @@
-//! The changes that start an operation in the app scheduler: moves and restores of volumes.
+//! The changes that start an operation in the app scheduler: moves, restores, imports and
+//! conversions of volumes.
 
 mod preview;
 
@@ -10,11 +11,24 @@ use crate::model::{AgentState, Cluster};
 use crate::query::start;
 use crate::schedulers::{Call, Connection, Reply, Stop, absolute};
 use crate::time::Moment;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use tepui_core::procedure::{Kind, ProcedureId};
 
 const OPERATIONS: &str = "/v2/operations";
+
+/// A named volume that a conversion creates.
+#[derive(Clone, Debug, Hash, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct NewVolume {
+    /// The full name, such as `/shop/data`.
+    pub volume: String,
+    /// The path of the app's volume that has the data. Needed if the app has several.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub path: Option<String>,
+}
 
 /// A change, in the terms of `POST /v2/operations`.
 struct Order<'a> {
@@ -34,6 +48,8 @@ impl Change {
         let (kind, id) = match self {
             Change::MoveVolume { id, .. } => (Kind::Move, id),
             Change::RestoreVolume { id, .. } => (Kind::Restore, id),
+            Change::ImportVolume { id, .. } => (Kind::Import, id),
+            Change::ConvertVolume { id, .. } => (Kind::Convert, id),
             _ => return,
         };
         id.get_or_insert_with(|| ProcedureId::of(kind, hasher.finish() as u32).to_string());
@@ -65,48 +81,91 @@ fn agent_id(cluster: &Cluster, name: &str) -> Result<String, Refusal> {
 
 impl<'a> Order<'a> {
     fn of(change: &'a Change, cluster: &Cluster) -> Result<Order<'a>, Refusal> {
-        match change {
-            Change::MoveVolume {
-                volume,
-                agent,
-                id,
-                wait_seconds,
-                ..
-            } => Ok(Order {
-                work: Work::Move,
-                id: id.as_deref(),
-                body: json!({
+        let is_named = change.is_of_named_volume();
+        let chosen = |agent: &Option<String>| {
+            let agent = agent.as_ref().map(|name| agent_id(cluster, name));
+            agent.transpose()
+        };
+        let (work, mut body) = match change {
+            Change::MoveVolume { volume, agent, .. } => {
+                let body = json!({
                     "kind": "move",
-                    "volumeId": volume,
+                    "volumeId": (!is_named).then_some(volume),
                     "agentId": agent_id(cluster, agent)?,
-                    "waitSeconds": wait_seconds,
-                }),
-            }),
+                });
+                (Work::Move, body)
+            }
             Change::RestoreVolume {
-                app,
                 volume,
                 backup,
                 file,
                 agent,
-                id,
-                wait_seconds,
-            } => Ok(Order {
-                work: file
-                    .as_deref()
-                    .map_or(Work::RestoreBackup, Work::RestoreFile),
-                id: id.as_deref(),
-                body: json!({
+                ..
+            } => {
+                let body = json!({
                     "kind": "restore",
-                    "appId": absolute(app),
                     "replace": volume.as_ref().map(|volume| [volume]),
                     "backupId": backup,
                     "upload": file.is_some(),
-                    "agentId": agent.as_ref().map(|name| agent_id(cluster, name)).transpose()?,
-                    "waitSeconds": wait_seconds,
-                }),
-            }),
+                    "agentId": chosen(agent)?,
+                });
+                (
+                    file.as_deref()
+                        .map_or(Work::RestoreBackup, Work::RestoreFile),
+                    body,
+                )
+            }
+            Change::ImportVolume {
+                volume,
+                file,
+                agent,
+                ..
+            } => {
+                let body = json!({
+                    "kind": "import",
+                    "replace": volume.as_ref().map(|volume| [volume]),
+                    "agentId": chosen(agent)?,
+                });
+                (Work::Import(file), body)
+            }
+            Change::ConvertVolume {
+                to, without_size, ..
+            } => {
+                let body = json!({ "kind": "convert", "to": to, "withoutSize": without_size });
+                (
+                    if is_named {
+                        Work::Rename
+                    } else {
+                        Work::Convert
+                    },
+                    body,
+                )
+            }
             _ => unreachable!("this change starts no operation"),
+        };
+        let (Change::MoveVolume {
+            id, wait_seconds, ..
         }
+        | Change::RestoreVolume {
+            id, wait_seconds, ..
+        }
+        | Change::ImportVolume {
+            id, wait_seconds, ..
+        }
+        | Change::ConvertVolume {
+            id, wait_seconds, ..
+        }) = change
+        else {
+            unreachable!("this change starts no operation");
+        };
+        body["waitSeconds"] = json!(wait_seconds);
+        if is_named {
+            body["volume"] = json!(absolute(change.name()));
+        } else if work != Work::Move {
+            body["appId"] = json!(absolute(change.name()));
+        }
+        let id = id.as_deref();
+        Ok(Order { work, id, body })
     }
 
     fn call(&self, query: &str) -> Call {
@@ -115,20 +174,28 @@ impl<'a> Order<'a> {
 
     /// Fixes the choices of the dry run, so that the operation does what its preview has said.
     fn follow(&mut self, dry_run: &VolumePlan) {
+        if matches!(self.work, Work::Convert | Work::Rename) {
+            return;
+        }
         self.body["agentId"] = json!(dry_run.agent_id);
         if self.work != Work::Move {
             self.body["backupId"] = json!(dry_run.backup.as_ref().map(|backup| &backup.id));
-            self.body["replace"] = Value::from_iter(dry_run.replaced().map(|old| &*old.id));
+            // The restore of a named volume may also replace the others of its set.
+            let name = self.body["volume"].as_str();
+            let own = dry_run
+                .volumes
+                .iter()
+                .filter(|one| one.volume.as_deref() == name);
+            let replaced = Value::from_iter(own.flat_map(|one| &one.replaces).map(|old| &*old.id));
+            self.body["replace"] = replaced;
         }
     }
 
     /// The plan that starts the operation with this id. `what` is the object of its verb.
     fn into_plan(mut self, id: &str, what: &str, force: bool) -> Plan {
         self.body["id"] = json!(id);
-        let verbs = match self.work {
-            Work::Move => ["Move", "Started to move"],
-            Work::RestoreBackup | Work::RestoreFile(_) => ["Restore", "Started to restore"],
-        };
+        let past = format!("Started to {}", self.work.verb().to_lowercase());
+        let verbs = [self.work.verb(), &past];
         let mut plan = Plan::new(verbs, what, self.call(&format!("force={force}")));
         plan.starts_operation = true;
         plan
@@ -145,7 +212,7 @@ pub(super) fn check(reply: &Reply) -> Result<(), Refusal> {
     let unsupported = || {
         Refusal::Unsupported(String::from(
             "Upgrade all masters, agents and schedulers first. Until then, only the commands \
-             `tepui volumes move` and `tepui volumes restore` can do this.",
+             `tepui volumes move` and `tepui volumes restore` work, for an app's own volumes.",
         ))
     };
     reply.check().map_err(|refusal| match refusal {
@@ -182,7 +249,7 @@ pub(super) fn plan(
         && has_started(id, to)?
     {
         // The scheduler answers a repeated start like the first one, and changes nothing.
-        let mut plan = order.into_plan(id, &format!("a volume of {app}"), false);
+        let mut plan = order.into_plan(id, &format!("the data of {app}"), false);
         plan.say(format!("The operation {id} has already been started."));
         plan.continued.repeated = true;
         return Ok(plan);

@@ -10,11 +10,13 @@ mod jobs;
 mod queue;
 mod rollout;
 mod routing;
+mod separation;
 #[cfg(test)]
 mod tests;
 mod volumes;
 
 pub use compare::job_basis;
+pub use separation::DataEffect;
 
 use crate::act::Preview;
 use crate::answer::{Context, Refusal};
@@ -22,6 +24,7 @@ use crate::query::start;
 use crate::rights::{Object, Verb};
 use crate::schedulers::apps::blame_id;
 use crate::schedulers::editor::is_empty;
+use crate::schedulers::named_volumes;
 use crate::schedulers::{Api, Call, ChangeReport, Connection, Scheduler, Stop, absolute};
 use differences::{Difference, below, different_keys};
 use serde::{Deserialize, Serialize};
@@ -87,14 +90,30 @@ pub enum Change {
     Resume { app: String },
     /// Recover detached volumes and attach them to their app. The volume ids are
     /// separated by commas.
-    TakeBack { app: String, volumes: String },
+    TakeBack {
+        app: String,
+        /// Whether `app` is the full name of a named volume.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        named: bool,
+        volumes: String,
+    },
     /// Delete detached volumes. Their ids are separated by commas.
-    DeleteVolumes { app: String, volumes: String },
+    DeleteVolumes {
+        app: String,
+        /// Whether `app` is the full name of a named volume.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        named: bool,
+        volumes: String,
+    },
     /// Start an operation that stops an instance, copies its volume to another agent, and starts
-    /// the instance there.
+    /// the instance there. A named volume takes along all volumes that share an app with it.
     MoveVolume {
         app: String,
-        /// The volume's id.
+        /// Whether `app` is the full name of a named volume.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        named: bool,
+        /// The id of the app's volume. A named volume needs none.
+        #[serde(default, skip_serializing_if = "String::is_empty")]
         volume: String,
         /// The id, host name or address of the agent that gets the volume.
         agent: String,
@@ -110,6 +129,9 @@ pub enum Change {
     /// Start an operation that replaces a volume with a backup or a file. The volume is kept.
     RestoreVolume {
         app: String,
+        /// Whether `app` is the full name of a named volume.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        named: bool,
         /// The id of the volume to replace, if the app has several.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         volume: Option<String>,
@@ -123,6 +145,47 @@ pub enum Change {
         /// scheduler chooses one.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         agent: Option<String>,
+        /// As for `move-volume`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        id: Option<String>,
+        /// As for `move-volume`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        wait_seconds: Option<u64>,
+    },
+    /// Start an operation that replaces a volume with the files of any tar file, which the client
+    /// uploads to the agent. The volume is kept.
+    ImportVolume {
+        app: String,
+        /// Whether `app` is the full name of a named volume.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        named: bool,
+        /// As for `restore-volume`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        volume: Option<String>,
+        /// The file's name.
+        file: String,
+        /// As for `restore-volume`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        agent: Option<String>,
+        /// As for `move-volume`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        id: Option<String>,
+        /// As for `move-volume`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        wait_seconds: Option<u64>,
+    },
+    /// Start an operation that gives the data of an app's volumes, or of a named volume, to new
+    /// named volumes without a copy. It changes the definitions of the apps.
+    ConvertVolume {
+        app: String,
+        /// Whether `app` is the full name of a named volume.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        named: bool,
+        /// One new volume for each existing one.
+        to: Vec<data::NewVolume>,
+        /// Whether the new volumes have no size.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        without_size: bool,
         /// As for `move-volume`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         id: Option<String>,
@@ -180,6 +243,9 @@ pub struct Planned {
     /// The scheduler's warnings about settings that are valid, but probably unintended.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hints: Vec<String>,
+    /// The volumes that the change leaves behind, and those that start empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub data: Vec<DataEffect>,
 }
 
 /// A change that the scheduler has accepted.
@@ -208,6 +274,9 @@ pub struct Done {
     /// started that operation.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub repeated: bool,
+    /// The same as in the preview.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub data: Vec<DataEffect>,
 }
 
 /// A validated change, together with the scheduler request that applies it.
@@ -283,6 +352,30 @@ impl Change {
         }
     }
 
+    const fn starts_operation(&self) -> bool {
+        matches!(
+            self,
+            Change::MoveVolume { .. }
+                | Change::RestoreVolume { .. }
+                | Change::ImportVolume { .. }
+                | Change::ConvertVolume { .. }
+        )
+    }
+
+    /// Whether [`Self::name`] is that of a named volume.
+    #[must_use]
+    pub const fn is_of_named_volume(&self) -> bool {
+        match self {
+            Change::TakeBack { named, .. }
+            | Change::DeleteVolumes { named, .. }
+            | Change::MoveVolume { named, .. }
+            | Change::RestoreVolume { named, .. }
+            | Change::ImportVolume { named, .. }
+            | Change::ConvertVolume { named, .. } => *named,
+            _ => false,
+        }
+    }
+
     /// The permission that the change requires.
     #[must_use]
     pub const fn verb(&self) -> Verb {
@@ -296,7 +389,7 @@ impl Change {
             | Change::Disable { .. }
             | Change::Enable { .. }
             | Change::DeleteJob { .. } => Verb::UpdateJobs,
-            Change::MoveVolume { .. } | Change::RestoreVolume { .. } => Verb::ManageData,
+            _ if self.starts_operation() => Verb::ManageData,
             _ => Verb::UpdateApps,
         }
     }
@@ -311,6 +404,7 @@ impl Change {
             }
             // The scheduler checks the submission's name and its submitter.
             Change::CancelSubmission { .. } | Change::RetrySubmission { .. } => Object::All,
+            _ if self.is_of_named_volume() => named_volumes::object(self.name()),
             _ if self.api() == Api::Marathon => Object::App(absolute(self.name())),
             _ => Object::Job(self.name().to_string()),
         }
@@ -340,6 +434,8 @@ impl Change {
             | Change::DeleteVolumes { app, .. }
             | Change::MoveVolume { app, .. }
             | Change::RestoreVolume { app, .. }
+            | Change::ImportVolume { app, .. }
+            | Change::ConvertVolume { app, .. }
             | Change::ResetDelay { app } => app,
             Change::Rollback { deployment } | Change::Cancel { deployment } => deployment,
             Change::RunJob { job }
@@ -358,6 +454,7 @@ impl Change {
         let name = self.name();
         match (self, self.api()) {
             (Change::Rollback { .. } | Change::Cancel { .. }, _) => of.link(&["deployments"], &[]),
+            _ if self.is_of_named_volume() => named_volumes::page(of, name),
             // Link to the list, because volumes can belong to an app that was already destroyed.
             (Change::TakeBack { .. } | Change::DeleteVolumes { .. }, _) => of.link(&[list], &[]),
             (Change::Submit { .. }, _) => of.link(&["queue"], &[]),
@@ -403,12 +500,15 @@ impl Change {
             Change::Promote { .. } | Change::Pause { .. } | Change::Resume { .. } => {
                 rollout::plan(self, to)
             }
+            Change::TakeBack { volumes, .. } | Change::DeleteVolumes { volumes, .. }
+                if self.is_of_named_volume() =>
+            {
+                volumes::plan_named(self, volumes, to)
+            }
             Change::TakeBack { volumes, .. } | Change::DeleteVolumes { volumes, .. } => {
                 volumes::plan(self, volumes, to)
             }
-            Change::MoveVolume { .. } | Change::RestoreVolume { .. } => {
-                data::plan(self, to, may_force)
-            }
+            _ if self.starts_operation() => data::plan(self, to, may_force),
             Change::Submit { definition } => queue::submit(to, self.name(), definition),
             Change::CancelSubmission { submission } => queue::cancel(to, submission),
             Change::RetrySubmission { submission } => queue::retry(to, submission),
@@ -472,6 +572,9 @@ impl Plan {
     fn expect(&mut self, state: &impl Hash) {
         let mut hasher = DefaultHasher::new();
         (&self.call.path, state).hash(&mut hasher);
+        for effect in &self.planned.data {
+            effect.hash(&mut hasher);
+        }
         self.planned.preview.expect = format!("{:016x}", hasher.finish());
     }
 
@@ -557,6 +660,7 @@ impl Plan {
             submission: body.get("repeated").and_then(|_| body["id"].as_u64()),
             operation: text("id").filter(|_| self.starts_operation),
             repeated: self.continued.repeated || body["repeated"] == true,
+            data: self.planned.data,
         })
     }
 }

@@ -77,6 +77,52 @@ pub(super) fn plan(change: &Change, ids: &str, to: &mut Connection<'_>) -> Resul
     Ok(plan)
 }
 
+/// Plans a change of one copy of a named volume.
+pub(super) fn plan_named(change: &Change, id: &str, to: &mut Connection<'_>) -> Result<Plan, Stop> {
+    let name = absolute(change.name());
+    let mut copies = Volumes::read(to)?.named;
+    // The permission was checked for this volume only.
+    copies.retain(|one| one.name == name && !one.id.is_empty());
+    let Some(copy) = copies.iter().find(|one| one.id == id) else {
+        let text = format!("The volume {name} has no copy {}.", start(id, 100));
+        return Err(Refusal::NotFound(text, "See the list of apps.".to_string()).into());
+    };
+    let what = match copy.current {
+        true => format!("the volume {name}"),
+        false => format!("an earlier copy of the volume {name}"),
+    };
+    let attached = copies.iter().find(|one| one.is_attached());
+    let mut plan;
+    if let Change::TakeBack { .. } = change {
+        let replaced = Vec::from_iter(attached.map(|one| &one.id));
+        let body = json!({ "volumes": [id], "replace": replaced });
+        let call = Call::new("POST", "/v2/volumes/attach".to_string(), Some(&body));
+        plan = Plan::new(["Recover", "Recovered"], &what, call);
+        plan.say(match attached {
+            Some(_) => {
+                "The current copy is replaced, and the tasks that mount it are stopped. Its data \
+                 stays until you delete it."
+            }
+            None => "If its group does not define the volume, it is added again.",
+        });
+    } else {
+        let call = Call::new("DELETE", format!("/v2/volumes/{}", encoded(id)), None);
+        plan = Plan::new(["Delete", "Deleted"], &what, call);
+        plan.say("The data is permanently deleted.");
+        if copy.is_attached() {
+            plan.say("Its group still defines the volume, so its apps get a new, EMPTY one.");
+        }
+        plan.planned.preview.typed = Some(name.clone());
+    }
+    plan.say(format!(
+        "It is {}: {}.",
+        start(&copy.state, 20),
+        copy.text()
+    ));
+    plan.expect(&(&copy.state, attached.map(|one| &one.id)));
+    Ok(plan)
+}
+
 /// Describes how long a replaced volume is certain to be kept.
 fn retention(listed: &Volumes) -> String {
     if listed.keeps_replaced {

@@ -14,6 +14,7 @@ pub const TASKS_FAILED: &str = "tasks_failed";
 pub const UNCHECKED: &str = "unchecked";
 pub const LIBPROCESS_REFUSED: &str = "libprocess_refused";
 pub const UNVERIFIED_VOLUMES: &str = "unverified_volumes";
+pub const VOLUME_UNUSED: &str = "volume_unused";
 pub const RESERVE_HOST: &str = "reserve_host";
 pub const RESERVE_RACK: &str = "reserve_rack";
 pub const RESERVE_UPGRADE: &str = "reserve_upgrade";
@@ -50,6 +51,10 @@ pub const NOTES: &[(&str, &str)] = &[
     (
         UNVERIFIED_VOLUMES,
         "An agent has returned in the last hour with volumes that may be an older copy.",
+    ),
+    (
+        VOLUME_UNUSED,
+        "A named volume has left its group's definition. It stays until you wipe it.",
     ),
     (
         RESERVE_HOST,

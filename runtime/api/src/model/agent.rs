@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
+use tepui_services::{PathId, UNSIZED_MIB};
 
 /// The measured usage of one agent's executors and their tasks, by framework and executor id.
 pub type Measured = BTreeMap<(Arc<str>, Arc<str>), Amounts>;
@@ -192,6 +193,28 @@ pub struct Volume {
     pub path: Arc<str>,
     /// The size of the volume, in MiB.
     pub size: u64,
+}
+
+impl Volume {
+    /// The full name, if this is a copy of a named volume.
+    #[must_use]
+    pub fn name(&self) -> Option<String> {
+        let (key, _index) = self.id.rsplit_once('.')?;
+        let owner = PathId::of_volume(key)?;
+        owner.is_named_volume().then(|| owner.shown())
+    }
+
+    /// The name of a named volume, and otherwise the id.
+    #[must_use]
+    pub fn label(&self) -> String {
+        self.name().unwrap_or_else(|| self.id.to_string())
+    }
+
+    /// Whether this is a named volume that only the disk limits.
+    #[must_use]
+    pub fn is_unsized(&self) -> bool {
+        self.size == UNSIZED_MIB && self.name().is_some()
+    }
 }
 
 /// A period in which the leader waits for agents before it marks them unreachable.

@@ -10,6 +10,8 @@ pub(super) fn in_path(name: &str) -> Value {
         "role" => "The role's name.",
         "app" => "The id of the app or pod, such as `shop/web`. The leading slash is optional.",
         "job" => "The job's name.",
+        "named" => "Whether `app` is the full name of a named volume.",
+        "start_empty" => "The entries of the preview's `needs_order` that may start empty.",
         "submission" => "The submission's id.",
         "operation" => "The operation's id.",
         _ => panic!("describe the path parameter {name} here"),
@@ -55,13 +57,13 @@ fn schema(path: &str, name: &str) -> Value {
         (_, "definitions" | "balancers" | "changes" | "notices" | "brief" | "wipe" | "early") => {
             json!({ "type": "boolean" })
         }
-        (_, "keep_deactivated") => json!({ "type": "boolean" }),
+        ("apps", "volumes") | (_, "keep_deactivated" | "named") => json!({ "type": "boolean" }),
         // Any value sets these, even `false`.
         (_, "refused" | "mark_gone") => json!({ "type": "string", "enum": ["true"] }),
         (_, "also") => json!({ "type": "string", "enum": [crate::faults::notes::OFFERS_HOARDED] }),
         (_, "range") => json!({ "type": "string", "enum": ["hour", "day"] }),
         (_, "span") => json!({ "type": "string", "enum": ["hour", "day", "week"] }),
-        ("act", "agent" | "task" | "offer" | "machine") => {
+        ("act", "agent" | "task" | "offer" | "machine") | (_, "start_empty") => {
             json!({ "type": "array", "items": { "type": "string" } })
         }
         _ => json!({ "type": "string" }),
@@ -109,6 +111,7 @@ fn of_view(path: &str, name: &str) -> &'static str {
         (_, "status") => "Lists only items with this status.",
         (_, "label") => "Lists only apps that match this label selector, as in `team==shop`.",
         (_, "definitions") => "Lists the definitions instead.",
+        (_, "volumes") => "Also lists the named volumes whose names contain `q`.",
         (_, "balancers") => "Also counts the load balancers.",
         (_, "changes") => "Adds what each version has changed, the URLs and the volumes.",
         (_, "notices") => "Returns only the app's notices.",

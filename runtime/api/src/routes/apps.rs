@@ -7,6 +7,7 @@ use crate::log::{Cursor, Log, Reader, Tasks};
 use crate::model::Task;
 use crate::query::start;
 use crate::rights::{Object, Verb};
+use crate::schedulers::named_volumes;
 use crate::schedulers::volumes::{Volumes, persistent};
 use crate::schedulers::{
     self, Api, AppDetail, AppsWithAlerts, Connection, Deployment, ListedDefinition, Notices, Rows,
@@ -49,6 +50,10 @@ pub fn rows(context: &Context<'_>, to: &mut Connection<'_>) -> Result<AppsWithAl
     if context.parameters.get("balancers") == "true" {
         list.balancers = routing::count_balancers(to)?;
     }
+    if context.parameters.get("volumes") == "true" {
+        let part = Wanted::of(&context.parameters).name;
+        list.named_volumes = named_volumes::matching(to, part).map_err(Stop::Calls)?;
+    }
     Ok(list)
 }
 
@@ -68,8 +73,11 @@ pub fn one(context: &Context<'_>) -> Result<OneApp, Stop> {
 pub fn complete(to: &mut Connection<'_>, view: &mut AppDetail) -> Result<(), Stop> {
     schedulers::describe_versions(to, view)?;
     routing::add_urls(to, view)?;
-    if !persistent(&view.definition).is_empty() {
-        view.volumes = Volumes::read(to)?.of_app(&view.app.id);
+    let mounted = named_volumes::mounted_by(&view.definition);
+    if !mounted.is_empty() || !persistent(&view.definition).is_empty() {
+        let mut all = Volumes::read(to)?;
+        view.named_volumes = all.take_named(&|name| mounted.contains(name));
+        view.volumes = all.of_app(&view.app.id);
     }
     Ok(())
 }

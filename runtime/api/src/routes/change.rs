@@ -37,16 +37,20 @@ pub struct ChangeOptions {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(test, schemars(with = "Vec<crate::openapi::Definition>"))]
     pub earlier: Vec<Value>,
+    /// The entries of the preview's `needs_order` that may start empty.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub start_empty: Vec<String>,
 }
 
 /// The names of the fields of [`ChangeOptions`].
-const OPTIONS: [&str; 6] = [
+const OPTIONS: [&str; 7] = [
     "framework",
     "force",
     "dry_run",
     "expect",
     "typed",
     "earlier",
+    "start_empty",
 ];
 
 /// The preview for a dry run, and otherwise the result.
@@ -90,7 +94,7 @@ impl ChangeRequest {
                 "volume" | "agent" | "backup" | "id" if !text.trim().is_empty() => {
                     text.trim().into()
                 }
-                "wipe" | "early" => (text == "true").into(),
+                "wipe" | "early" | "named" => (text == "true").into(),
                 "instances" => text.trim().parse::<u32>().map_or(text.into(), Value::from),
                 "definition" => serde_json::from_str(text).map_err(|error| invalid(&error))?,
                 _ => continue,
@@ -109,6 +113,7 @@ impl ChangeRequest {
             expect: body.get("expect").to_string(),
             typed: Some(body.get("typed").trim().to_string()),
             earlier: Vec::new(),
+            start_empty: body.all("start_empty").map(String::from).collect(),
         };
         let change = serde_json::from_value(fields.into()).map_err(|error| invalid(&error))?;
         Ok(ChangeRequest { change, options })
@@ -130,6 +135,11 @@ pub fn apply(context: &Context<'_>, request: &ChangeRequest) -> Result<Changed, 
     preview.page = change.page(to.scheduler(), plan.planned.only_adds);
     let mismatch = preview.mismatch(&options.expect, options.typed.as_deref());
     if !options.dry_run && (mismatch.is_none() || is_repeated) {
+        if let Some(text) = preview.missing_order(&options.start_empty) {
+            let text = format!("{text} In the API, that is the field `start_empty`.");
+            return Err(Refusal::Rejected(text).into());
+        }
+        plan.allow_empty();
         return plan.carry_out(to).map(Changed::Done);
     }
     if !options.earlier.is_empty() {

@@ -2,6 +2,7 @@
 
 mod agents;
 mod hostile;
+mod named_volumes;
 mod operations;
 mod others;
 mod queue;
@@ -9,6 +10,7 @@ mod random;
 mod schedulers;
 mod tasks;
 
+pub use named_volumes::with_named_volumes;
 pub use schedulers::{recall, reply};
 
 use crate::model::{About, Cluster};

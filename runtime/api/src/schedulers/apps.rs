@@ -3,6 +3,7 @@
 use super::connection::unreadable;
 use super::definitions::definition;
 use super::deployments::{DEPLOYMENTS, Deployment};
+use super::named_volumes::NamedVolume;
 use super::report::report;
 use super::{AppsWithAlerts, DataWarning, RoutingAlert, VolumeAlert};
 use super::{Autoscale, Container, FailedDeployment, Rollout, Volume, pods, routing};
@@ -353,6 +354,9 @@ pub struct AppDetail {
     /// The app's volumes. Only filled in with `changes=true`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<Volume>,
+    /// The named volumes that the app mounts. Only filled in with `changes=true`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub named_volumes: Vec<NamedVolume>,
     /// The app's full DNS name, if it is on the cluster network.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network_name: Option<String>,
@@ -456,6 +460,7 @@ pub(crate) fn apps_with_alerts(
         data_warnings: at_most(ALERTS_MAX, tepui.data_warnings),
         routing_alerts: at_most(ALERTS_MAX, tepui.routing_alerts),
         balancers: None,
+        named_volumes: Vec::new(),
     })
 }
 
@@ -518,6 +523,7 @@ pub fn app(to: &mut Connection<'_>, id: &str) -> Result<AppDetail, Stop> {
         rollback_to: history.rollback_to,
         changes: Vec::new(),
         volumes: Vec::new(),
+        named_volumes: Vec::new(),
         network_name: routing::network_name(&app.id, &definition),
         urls: Vec::new(),
         definition,

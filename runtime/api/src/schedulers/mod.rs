@@ -13,6 +13,8 @@ pub(crate) mod deployments;
 pub mod editor;
 mod graph;
 pub(crate) mod jobs;
+pub mod named;
+pub mod named_volumes;
 pub mod network;
 mod notices;
 pub mod operations;

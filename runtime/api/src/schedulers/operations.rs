@@ -24,10 +24,11 @@ pub(crate) fn call(id: Option<&ProcedureId>) -> Call {
     })
 }
 
-pub(crate) fn cancel(row: &OperationRow, done: &str) -> Call {
+pub(crate) fn cancel(row: &OperationRow, done: &str, force: bool) -> Call {
+    let query = if force { "?force=true" } else { "" };
     Call {
         done: Some(done.to_owned()),
-        ..Call::new("POST", format!("{PATH}/{}/cancel", row.id), None)
+        ..Call::new("POST", format!("{PATH}/{}/cancel{query}", row.id), None)
     }
 }
 

@@ -58,6 +58,9 @@ fn volume(volume: &Value) -> String {
     ) {
         (size, _) if !size.is_empty() => format!("{path} (persistent, {size} MiB)"),
         _ if volume["secret"].is_string() => format!("{path} (secret {})", word(&volume["secret"])),
+        _ if volume["external"].is_object() => {
+            format!("{path} (volume {})", word(&volume["external"]["name"]))
+        }
         (_, host) => format!("{path} from {host}"),
     }
 }

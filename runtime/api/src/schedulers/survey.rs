@@ -1,6 +1,7 @@
 //! Fetches apps and jobs for cluster-wide pages, which must still work when the schedulers are
 //! down.
 
+use super::named_volumes::{self, NamedVolume};
 use super::routing::{self, RoutingAlert};
 use super::volumes::{
     BACKUP_PROBLEM, DATA_CONFLICT, DATA_UNAVAILABLE, DataWarning, VOLUME_FULL, VOLUME_MISSING,
@@ -51,6 +52,8 @@ pub struct Survey {
     pub data_warnings: Vec<DataWarning>,
     pub routing_alerts: Vec<RoutingAlert>,
     pub operations: Vec<OperationRow>,
+    /// Only filled in by [`Survey::named`].
+    pub named_volumes: Vec<NamedVolume>,
     pub jobs: Option<Rows<Job>>,
     /// For each connected scheduler that returned no list, the reason.
     pub problems: Vec<String>,
@@ -100,8 +103,15 @@ impl Survey {
                 survey.routing_alerts = list.routing_alerts;
                 if of_apps.has_status(TROUBLED_APPS) {
                     survey.operations = read_operations(&mut to)?;
-                    replies += 1;
+                } else {
+                    let found = named_volumes::matching(&mut to, of_apps.name);
+                    survey.named_volumes = found.map_err(|calls| Calls {
+                        is_optional: true,
+                        ..calls
+                    })?;
+                    survey.named_volumes.truncate(of_apps.limit);
                 }
+                replies += 1;
             }
         }
         if let Some(mut to) = open(Api::Chronos, Verb::ViewJobs) {
@@ -251,6 +261,20 @@ impl Rows<App> {
             .extend(listed(hints.collect(), 0, APP_HINT, "apps", "with a hint"));
     }
 
+    /// Points a fault to the volumes of the app `name`, or to the named volume.
+    fn about_data(&self, fault: Fault, name: &str, is_named: bool) -> Fault {
+        let mut fault = fault.about(Api::Marathon, &self.scheduler.name, name);
+        if is_named {
+            fault.page = named_volumes::page(&self.scheduler, name);
+            fault.command[0] = String::from("volumes");
+        } else {
+            // Use a distinct URL, or `faults::merge` would treat this as a duplicate of the app's
+            // failures.
+            fault.page += faults::VOLUMES_ANCHOR;
+        }
+        fault
+    }
+
     /// Adds a fault to the overview for each data warning that the scheduler returned with this
     /// list.
     pub fn report_data(&self, warnings: &[DataWarning], view: &mut Overview) {
@@ -266,13 +290,13 @@ impl Rows<App> {
             let warnings = warnings.iter().filter(|one| one.condition() == id);
             let found = warnings.map(|warning| {
                 let fault = Fault::warning(id, "", &["apps"]);
-                let mut fault = fault.about(Api::Marathon, &self.scheduler.name, &warning.app);
-                let text = format!("App {}: {}", start(&warning.app, 100), warning.text);
+                let mut fault = self.about_data(fault, &warning.app, warning.named);
+                let kind = if warning.named { "Volume" } else { "App" };
+                let text = format!("{kind} {}: {}", start(&warning.app, 100), warning.text);
                 // Use a higher limit than for other problems, so that the commands at the end are
                 // not cut off.
                 fault.text = shortened(&text.replace(['\n', '\r'], " "), DATA_TEXT_BYTES_MAX);
                 fault.text.truncate(fault.text.trim_end_matches('.').len());
-                fault.page += faults::VOLUMES_ANCHOR;
                 fault.since = Some(warning.since);
                 fault
             });
@@ -294,11 +318,7 @@ impl Rows<App> {
                 .filter(|alert| alert.missing == (id == VOLUME_MISSING));
             let found = alerts.map(|alert| {
                 let fault = Fault::warning(id, alert.text.trim_end_matches('.'), &["apps"]);
-                let mut fault = fault.about(Api::Marathon, &self.scheduler.name, &alert.app);
-                // Use a distinct URL, or `faults::merge` would treat this as a duplicate of the
-                // app's failures.
-                fault.page += faults::VOLUMES_ANCHOR;
-                fault
+                self.about_data(fault, &alert.app, alert.named)
             });
             for fault in listed(found.collect(), 0, id, "apps", which) {
                 view.faults.push(Fault { severity, ..fault });

@@ -1,7 +1,7 @@
 //! What an app uses, now and during the last day.
 
 use super::apps::path;
-use super::{Call, Connection, Stop, with_query};
+use super::{Call, Connection, Reply, Stop, with_query};
 use crate::query::start;
 use tepui_usage_history::{
     APP_INSTANCES_MAX, AppSeries, AppUsage, MARKS_MAX, Range, VOLUMES_MAX, Values,
@@ -25,6 +25,22 @@ pub fn usage(
 ) -> Result<Option<AppUsage>, Stop> {
     let query = [("range", range.map_or("", Range::name))];
     let [reply] = to.ask([Call::get(with_query(&path("usage", id), &query))])?;
+    read(reply)
+}
+
+/// The usage of each of these named volumes. Those that the scheduler does not report are `None`.
+pub fn of_volumes(
+    to: &mut Connection<'_>,
+    names: &[&str],
+    range: Option<Range>,
+) -> Result<Vec<Option<AppUsage>>, Stop> {
+    let query = [("volume", "true"), ("range", range.map_or("", Range::name))];
+    let call = |name: &&str| Call::get(with_query(&path("usage", name), &query));
+    let replies = to.ask_all(names.iter().map(call).collect())?.into_iter();
+    Ok(replies.map(|reply| read(reply).ok().flatten()).collect())
+}
+
+fn read(reply: &Reply) -> Result<Option<AppUsage>, Stop> {
     if reply.status == 404 {
         return Ok(None);
     }

@@ -1,5 +1,6 @@
 //! The persistent volumes of apps, including destroyed apps.
 
+use super::named_volumes::{COPIES_MAX, NamedVolume};
 use super::report::report;
 use super::{App, Call, Connection, RoutingAlert, Rows, Stop, storage};
 use crate::time::Moment;
@@ -26,6 +27,8 @@ pub struct Volumes {
     /// See [`storage::Listed::keeps_replaced`].
     pub keeps_replaced: bool,
     pub volumes: Vec<Volume>,
+    /// All copies of the named volumes.
+    pub named: Vec<NamedVolume>,
 }
 
 impl From<storage::Listed> for Volumes {
@@ -46,7 +49,9 @@ impl From<storage::Listed> for Volumes {
             kept_until: one.kept_until,
             paths: one.paths.into_iter().map(path).collect(),
         };
+        let named = listed.named_volumes.iter().take(COPIES_MAX);
         Volumes {
+            named: named.map(NamedVolume::from).collect(),
             keep_seconds: listed.keep_seconds as f64,
             reclaims_early: listed.reclaims_early,
             keeps_replaced: listed.keeps_replaced,
@@ -106,6 +111,9 @@ report! {
         /// nearly
         /// full.
         pub missing: bool => "missing",
+        /// Whether `app` is the full name of a named volume.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub named: bool => "named" if set,
         pub text: String => "text",
     }
 }
@@ -118,6 +126,9 @@ report! {
         pub app: String => "app",
         /// Whether the problem prevents an instance from running.
         pub critical: bool => "critical",
+        /// Whether `app` is the full name of a named volume.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub named: bool => "named" if set,
         /// Whether the problem is that backups are not made.
         #[serde(default)]
         pub backups: bool => "backups",
@@ -156,6 +167,9 @@ pub struct AppsWithAlerts {
     /// The number of registered load balancers. Only filled in with `balancers=true`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub balancers: Option<usize>,
+    /// The named volumes whose names contain `q`. Only filled in with `volumes=true`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub named_volumes: Vec<NamedVolume>,
 }
 
 impl Volume {
@@ -200,6 +214,13 @@ impl Volumes {
             404 => Ok(Volumes::default()),
             _ => Ok(reply.read::<storage::Listed>()?.into()),
         }
+    }
+
+    /// Removes and returns the first copies of those named volumes that `is_wanted` accepts.
+    pub fn take_named(&mut self, is_wanted: &dyn Fn(&str) -> bool) -> Vec<NamedVolume> {
+        let all = std::mem::take(&mut self.named).into_iter();
+        let wanted = all.filter(|one| is_wanted(&one.name));
+        wanted.take(LISTED_MAX).collect()
     }
 
     pub fn of_app(mut self, id: &str) -> Vec<Volume> {

@@ -174,6 +174,8 @@ impl OperationRow {
             "removal"
         } else if self.is_kind(procedure::Kind::ReplaceHost) {
             "replacement"
+        } else if self.is_kind(procedure::Kind::Convert) {
+            "conversion"
         } else {
             &self.kind
         };

@@ -29,7 +29,7 @@ pub struct Search {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Scheduled {
-    /// The kind of this search result: `app` or `job`.
+    /// The kind of this search result: `app`, `job` or `volume`.
     pub kind: String,
     pub name: String,
     pub status: String,
@@ -47,7 +47,11 @@ pub struct PageLink {
 /// Pages, with the search keywords that find them.
 const PAGES: &[(&str, &str, &str)] = &[
     ("Overview", "/ui/", "faults status home"),
-    ("Apps", "/ui/apps", "applications services groups scale"),
+    (
+        "Apps",
+        "/ui/apps",
+        "applications services groups scale volumes",
+    ),
     (
         "Deployments",
         "/ui/deployments",
@@ -104,6 +108,15 @@ impl Search {
             path: link::to(&[&format!("{kind}s"), name.trim_start_matches('/')]),
         });
         self.scheduled.extend(all);
+        let Some(rows) = &survey.apps else { return };
+        for volume in &survey.named_volumes {
+            self.scheduled.push(Scheduled {
+                kind: String::from("volume"),
+                name: volume.name.clone(),
+                status: volume.state.clone(),
+                path: crate::schedulers::named_volumes::page(&rows.scheduler, &volume.name),
+            });
+        }
     }
 }
 

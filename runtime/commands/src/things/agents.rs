@@ -165,7 +165,7 @@ pub fn show(session: &mut Session<'_, '_>, agent: &AgentRow, is_json: bool) -> R
     let volumes = detail
         .volumes
         .iter()
-        .map(|volume| format!("{} of {}", volume.id, volume.role));
+        .map(|volume| format!("{} of {}", volume.label(), volume.role));
     facts.add("volumes", volumes.collect::<Vec<_>>().join(", "));
     facts.add(
         "tasks",

@@ -11,6 +11,7 @@ pub mod roles;
 pub mod schedulers;
 pub mod tasks;
 mod usage;
+pub mod volumes;
 
 use crate::failure::Failure;
 use crate::find::{Finder, Lookup, find, nothing};

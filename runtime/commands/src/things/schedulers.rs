@@ -380,7 +380,9 @@ fn app_facts(session: &Session<'_, '_>, view: &AppDetail) -> Facts {
         .volumes
         .iter()
         .map(|one| joined(&[&one.id, &one.state, &one.text()]));
-    facts.add("data", lines(volumes));
+    let current = view.named_volumes.iter().filter(|one| one.current);
+    let named = current.map(|one| joined(&[&one.name, &one.state, &one.text()]));
+    facts.add("data", lines(volumes.chain(named)));
     if let Some(last) = &progress.failed_deployment {
         let at = day_clock(last.at, now);
         let version = &last.version;
@@ -500,6 +502,8 @@ pub fn why(session: &mut Session<'_, '_>, name: &str, json: bool) -> Result<bool
         sentences.extend(job.trouble());
     } else if let Some(of_submission) = super::queue::why(session, name) {
         sentences = of_submission;
+    } else if let Some(of_volume) = super::volumes::why(session, name) {
+        sentences = of_volume;
     } else {
         return Ok(false);
     }

@@ -4,6 +4,7 @@ mod changes;
 mod exits;
 mod forms;
 mod instances;
+mod named_volumes;
 mod names;
 mod operations;
 mod program;

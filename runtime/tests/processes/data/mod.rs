@@ -3,6 +3,7 @@
 
 mod backups;
 mod lost;
+mod named_story;
 mod operations;
 mod soak;
 

@@ -8,6 +8,7 @@ mod forms;
 mod holds;
 mod html;
 mod log;
+mod named_volumes;
 mod operations;
 mod queue;
 mod rights;

@@ -47,7 +47,7 @@ impl HostAgents {
                 is_running: !state.is_away() && state != Down,
                 has_tasks_to_move: agent.row.tasks > 0 && !matches!(state, Draining | Drained),
                 has_maintenance: agent.maintenance_at.is_some(),
-                volumes: agent.volumes.iter().map(|one| one.id.to_string()).collect(),
+                volumes: agent.volumes.iter().map(|one| one.label()).collect(),
             })
         });
         HostAgents {

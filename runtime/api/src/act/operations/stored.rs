@@ -20,6 +20,10 @@ pub struct Backups {
     backups: Vec<Backup>,
     /// The attached volumes.
     volumes: Vec<BackupStatus>,
+    #[serde(default, rename = "namedBackups")]
+    named_backups: Vec<Backup>,
+    #[serde(default, rename = "namedVolumes")]
+    named_volumes: Vec<BackupStatus>,
 }
 
 /// The data of one app scheduler.
@@ -88,16 +92,20 @@ impl Stored {
     pub(super) fn detached_on(&self, agent_id: &str) -> Vec<String> {
         let has_data = |one: &&Volume| {
             one.agent_id == agent_id
-                && matches!(&*one.state, "kept" | "replaced" | "lost" | "unknown")
+                && ["kept", "replaced", "lost", "unknown", "unused"].contains(&&*one.state)
         };
-        let all = self.volumes.iter().flat_map(|listed| &listed.volumes);
+        let lists = self.volumes.iter();
+        let all = lists.flat_map(|listed| listed.volumes.iter().chain(&listed.named_volumes));
         let found = Vec::from_iter(all.filter(has_data));
         let describe = |one: &&Volume| {
-            format!(
-                "An earlier volume of {} stays on its disk ({}). It may have data that no backup \
-                 has.",
-                one.app_id, one.id
-            )
+            let owner = one.owner();
+            let id = &one.id;
+            let what = match &one.name {
+                Some(_) if one.is_current() => format!("The volume {owner} stays on its disk"),
+                Some(_) => format!("An earlier copy of {owner} stays on its disk ({id})"),
+                None => format!("An earlier volume of {owner} stays on its disk ({id})"),
+            };
+            format!("{what}. It may have data that no backup has.")
         };
         let mut lines = Vec::from_iter(found.iter().take(DETACHED_NAMED).map(describe));
         if found.len() > DETACHED_NAMED {
@@ -106,19 +114,30 @@ impl Stored {
         lines
     }
 
-    /// For each app with backups on an agent, describes what remains without that agent.
+    /// For each app and named volume with backups on an agent, describes what remains without that
+    /// agent.
     pub(super) fn backups_on(&self, agent_id: &str) -> Vec<String> {
-        let Backups { backups, volumes } = &self.backups;
+        let all = &self.backups;
+        let mut lines = Stored::remaining(&all.backups, &all.volumes, agent_id);
+        lines.extend(Stored::remaining(
+            &all.named_backups,
+            &all.named_volumes,
+            agent_id,
+        ));
+        lines
+    }
+
+    fn remaining(backups: &[Backup], volumes: &[BackupStatus], agent_id: &str) -> Vec<String> {
         let mut by_app: BTreeMap<&str, Vec<&Backup>> = BTreeMap::new();
         for backup in backups {
             if backup.agent_id == agent_id && !backup.is_deleted() {
-                by_app.entry(&backup.app_id).or_default().push(backup);
+                by_app.entry(backup.owner()).or_default().push(backup);
             }
         }
         let mut lines = Vec::new();
         for (app, here) in by_app {
             let is_elsewhere = |one: &&Backup| {
-                one.app_id == app && one.agent_id != agent_id && one.state == "available"
+                one.owner() == app && one.agent_id != agent_id && one.state == "available"
             };
             let others = Vec::from_iter(backups.iter().filter(is_elsewhere));
             let has_last_of_volume = here.iter().any(|one| {
@@ -178,6 +197,7 @@ mod tests {
                 id: "db.2".into(),
                 ..BackupStatus::default()
             }],
+            ..Backups::default()
         };
         let stored = Stored {
             backups,

@@ -1,4 +1,4 @@
-//! The scheduler's plan for a move or restore, and the sentences that describe it.
+//! The scheduler's plan for an operation about volumes, and the sentences that describe it.
 
 use crate::change::{NAMED, Planned};
 use crate::query::start;
@@ -9,6 +9,8 @@ use serde::Deserialize;
 
 const DAY_SECONDS: u64 = 24 * 3600;
 
+const JOBS_WAIT: &str = "It waits for running jobs that mount the data, and new runs wait for it.";
+
 /// What an operation does with the volumes of its plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Work<'a> {
@@ -16,6 +18,34 @@ pub enum Work<'a> {
     RestoreBackup,
     /// Holds the name of the file.
     RestoreFile(&'a str),
+    /// Holds the name of the file.
+    Import(&'a str),
+    /// Turns an app's own volumes into named ones.
+    Convert,
+    Rename,
+}
+
+impl Work<'_> {
+    pub(super) const fn verb(self) -> &'static str {
+        match self {
+            Work::Move => "Move",
+            Work::RestoreBackup | Work::RestoreFile(_) => "Restore",
+            Work::Import(_) => "Import",
+            Work::Convert => "Convert",
+            Work::Rename => "Rename",
+        }
+    }
+}
+
+/// The maximum number of apps, and of named volumes, that a sentence lists.
+const SET_MAX: usize = 50;
+
+fn listed(names: &[&str]) -> String {
+    let first = Vec::from_iter(names.iter().take(SET_MAX).map(|name| start(name, 300)));
+    match names.len() - first.len() {
+        0 => first.join(", "),
+        more => format!("{} and {more} more", first.join(", ")),
+    }
 }
 
 /// The response to a dry run of `POST /v2/operations`.
@@ -29,12 +59,20 @@ pub struct VolumePlan {
     pub volumes: Vec<PlannedVolume>,
     pub backup: Option<Backup>,
     pub warnings: Vec<Warning>,
+    /// The apps that stop and start again, because they mount or will mount one of the volumes.
+    pub apps: Vec<String>,
+    /// For a conversion: what the user must change in the file.
+    pub advice: Option<String>,
 }
 
 /// A new volume.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct PlannedVolume {
+    /// Its name, if it is a named volume.
+    pub volume: Option<String>,
+    /// The backup that it gets.
+    pub backup: Option<Backup>,
     /// Whether an instance will start on it.
     pub has_instance: bool,
     pub replaces: Option<Replaced>,
@@ -208,10 +246,25 @@ impl VolumePlan {
         self.volumes.iter().flat_map(|one| &one.replaces)
     }
 
+    /// The names of the new volumes. Empty if they are an app's own.
+    fn names(&self) -> Vec<&str> {
+        let all = self.volumes.iter();
+        all.filter_map(|one| one.volume.as_deref()).collect()
+    }
+
+    fn mounting_apps(&self) -> String {
+        listed(&Vec::from_iter(self.apps.iter().map(String::as_str)))
+    }
+
     /// The object of the sentence that starts with the verb of `work`.
     pub(super) fn subject(&self, work: Work<'_>, app: &str) -> String {
         let to = start(&self.agent_name, 100);
+        let names = self.names();
         match (work, self.replaced().next()) {
+            (Work::Move, _) if !names.is_empty() => format!("{} to {to}", listed(&names)),
+            (Work::Import(name), _) => format!("{} into {app}", start(name, 200)),
+            (Work::Convert, _) => format!("the data of {app} into {}", listed(&names)),
+            (Work::Rename, _) => format!("the volume {app} to {}", listed(&names)),
             (Work::Move, Some(old)) => format!("the volume of {app} from {} to {to}", old.place()),
             (Work::Move, None) => format!("the volume of {app} to {to}"),
             (Work::RestoreBackup, _) => format!("{app} from its backup"),
@@ -224,15 +277,15 @@ impl VolumePlan {
     pub fn describe(&self, work: Work<'_>, app: &str, now: Moment) -> Planned {
         let mut planned = Planned::default();
         let preview = &mut planned.preview;
-        preview.button = String::from(match work {
-            Work::Move => "Move",
-            Work::RestoreBackup | Work::RestoreFile(_) => "Restore",
-        });
+        preview.button = work.verb().to_string();
         preview.title = format!("{} {}?", preview.button, self.subject(work, app));
         preview.ends = self.replaced().filter(|old| old.has_task).count();
         preview.effects = match work {
-            Work::Move => self.effects_of_move(),
-            Work::RestoreBackup | Work::RestoreFile(_) => self.effects_of_restore(now),
+            Work::Convert | Work::Rename => self.effects_of_conversion(),
+            Work::Move if self.names().is_empty() => self.effects_of_move(),
+            Work::Move => self.effects_of_named_move(),
+            _ if self.names().is_empty() => self.effects_of_restore(now),
+            _ => self.effects_of_named_restore(app, now),
         };
         for warning in self.warnings.iter().take(2 * NAMED) {
             let list = match warning.is_hint() {
@@ -258,13 +311,92 @@ impl VolumePlan {
         effects
     }
 
+    fn effects_of_named_move(&self) -> Vec<String> {
+        let mut effects = Vec::new();
+        if self.volumes.len() > 1 {
+            effects.push("These volumes share apps, so they move together.".to_string());
+        }
+        if !self.apps.is_empty() {
+            effects.push(format!(
+                "Stops {} while the data is copied.",
+                self.mounting_apps()
+            ));
+        }
+        effects.push(JOBS_WAIT.to_string());
+        for one in self.volumes.iter().take(SET_MAX) {
+            let name = start(one.volume.as_deref().unwrap_or_default(), 300);
+            effects.push(match &one.replaces {
+                Some(old) => format!("The copy of {name} on {} {}", old.place(), old.retention()),
+                None => format!("{name} has no data yet."),
+            });
+        }
+        effects
+    }
+
+    fn effects_of_conversion(&self) -> Vec<String> {
+        let place = start(&self.agent_name, 100);
+        let mut effects = vec![format!("The data stays on {place}, and is not copied.")];
+        if !self.apps.is_empty() {
+            effects.push(format!(
+                "Stops {}, changes each definition to mount the new name, and starts it again.",
+                self.mounting_apps()
+            ));
+        }
+        let advice = self.advice.as_deref();
+        effects.extend(advice.map(|text| start(text, 4000).to_string()));
+        effects
+    }
+
+    /// `name` is the volume that the user has named.
+    fn effects_of_named_restore(&self, name: &str, now: Moment) -> Vec<String> {
+        let mut effects = self.origin_of_data(now);
+        for one in self.volumes.iter().take(SET_MAX) {
+            let own = start(one.volume.as_deref().unwrap_or_default(), 300);
+            if let Some(backup) = one.backup.as_ref().filter(|_| own != name) {
+                effects.push(format!(
+                    "{own} must be on the same host, so it gets its backup {}: {}. It lacks all \
+                     later writes.",
+                    backup.short_id(),
+                    backup.age(now)
+                ));
+            }
+            let Some(old) = &one.replaces else { continue };
+            let place = old.place();
+            let retention = old.retention();
+            effects.push(format!(
+                "The copy of {own} on {place} is replaced. It {retention}"
+            ));
+            if let Some(state) = old.absence.as_ref().filter(|_| old.has_task) {
+                effects.push(format!(
+                    "{place} is {}. A task that still runs there stops only when the agent \
+                     returns.",
+                    start(state, 100)
+                ));
+            }
+        }
+        if !self.apps.is_empty() {
+            effects.push(format!(
+                "Restarts {} on the new data.",
+                self.mounting_apps()
+            ));
+        }
+        effects.push(JOBS_WAIT.to_string());
+        effects
+    }
+
     fn effects_of_restore(&self, now: Moment) -> Vec<String> {
+        let mut effects = self.origin_of_data(now);
+        effects.extend(self.replaced().take(NAMED).flat_map(Replaced::effects));
+        effects
+    }
+
+    fn origin_of_data(&self, now: Moment) -> Vec<String> {
         let to = start(&self.agent_name, 100);
         let mut effects = vec![match &self.backup {
             Some(backup) => format!(
                 "A new volume on {to} gets the backup {} of {}: {}. It lacks all later writes.",
                 backup.short_id(),
-                start(&backup.app_id, 300),
+                start(backup.owner(), 300),
                 backup.age(now)
             ),
             None => format!("A new volume on {to} gets the file's data."),
@@ -277,7 +409,6 @@ impl VolumePlan {
                 start(&backup.place(), 100)
             ));
         }
-        effects.extend(self.replaced().take(NAMED).flat_map(Replaced::effects));
         effects
     }
 }

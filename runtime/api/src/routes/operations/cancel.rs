@@ -20,6 +20,10 @@ pub struct CancelRequest {
     pub framework: String,
     /// For a drain or a removal: whether the agents that it has deactivated stay so.
     pub keep_deactivated: bool,
+    /// For a conversion whose agent does not respond: gives up undoing it, and lets tasks start on
+    /// a volume that may be empty.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
     /// Whether to respond with the preview, and change nothing.
     pub dry_run: bool,
     /// The preview's `expect`, or empty.
@@ -61,6 +65,7 @@ impl CancelRequest {
         CancelRequest {
             framework: context.parameters.get("framework").to_owned(),
             keep_deactivated: context.parameters.get("keep_deactivated") == "true",
+            force: false,
             dry_run: context.request.method == Method::Get || body.get("confirmed") != "yes",
             expect: body.get("expect").to_owned(),
         }
@@ -95,7 +100,20 @@ impl OperationRow {
     }
 }
 
-fn effects(row: &OperationRow, reactivates: bool) -> Vec<&'static str> {
+fn effects(row: &OperationRow, reactivates: bool, force: bool) -> Vec<&'static str> {
+    if force {
+        return vec![
+            "The scheduler stops waiting for the agent to say which volume has the data.",
+            "Tasks start on the original volume, which may be EMPTY.",
+            "The new volumes are kept until you wipe them.",
+        ];
+    }
+    if row.is_kind(Kind::Convert) {
+        return vec![
+            "The data stays in its original volume, or returns to it. No definition changes.",
+            "Instances that were stopped start again, once the agent has confirmed that.",
+        ];
+    }
     if row.framework_id.is_some() {
         return vec![
             "The new volumes are deleted, with the data that was copied into them.",
@@ -118,8 +136,8 @@ fn effects(row: &OperationRow, reactivates: bool) -> Vec<&'static str> {
     effects
 }
 
-fn describe(row: &OperationRow, reactivates: bool) -> Preview {
-    let effects = effects(row, reactivates);
+fn describe(row: &OperationRow, reactivates: bool, force: bool) -> Preview {
+    let effects = effects(row, reactivates, force);
     let mut hasher = DefaultHasher::new();
     (&row.id, row.started_at, &effects).hash(&mut hasher);
     Preview {
@@ -155,19 +173,23 @@ pub fn cancel(context: &Context<'_>, request: &CancelRequest) -> Result<Cancella
         result.clone()?;
         return Ok(Cancellation::Done(done));
     }
-    // A client may repeat a request whose response was lost.
-    if row.has_outcome(Outcome::Cancelled) && !request.dry_run {
+    if request.force {
+        // A conversion can wait for its agent even after it has ended. The scheduler checks that.
+        if !row.is_kind(Kind::Convert) {
+            let text = format!("Only a conversion can be cancelled by force, and {id} is none.");
+            return Err(Refusal::Rejected(text).into());
+        }
+    } else if row.has_outcome(Outcome::Cancelled) && !request.dry_run {
+        // A client may repeat a request whose response was lost.
         return Ok(Cancellation::Done(done));
-    }
-    if !row.is_running() {
+    } else if !row.is_running() {
         return Err(Refusal::Rejected(format!("The operation {id} has ended already.")).into());
-    }
-    if !row.can_cancel {
+    } else if !row.can_cancel {
         let phase = &row.phase;
         let text = format!("It is too late to cancel {id}: it has reached the phase {phase}.");
         return Err(Refusal::Rejected(text).into());
     }
-    let preview = Box::new(describe(&row, reactivate));
+    let preview = Box::new(describe(&row, reactivate, request.force));
     if request.dry_run {
         return Ok(Cancellation::Preview(preview));
     }
@@ -185,7 +207,7 @@ pub fn cancel(context: &Context<'_>, request: &CancelRequest) -> Result<Cancella
     for _ in 0..replies {
         to.skip_reply();
     }
-    let [reply] = to.ask([operations::cancel(&row, &done.done)])?;
+    let [reply] = to.ask([operations::cancel(&row, &done.done, request.force)])?;
     match reply.check() {
         // The operation has advanced since it was read.
         Err(Refusal::Invalid(text)) => Err(Refusal::Rejected(text).into()),

@@ -43,6 +43,7 @@ fn lines_become_volumes_and_keep_what_they_do_not_show() {
     let before = json!([
         { "containerPath": "data", "mode": "RW", "persistent": { "size": 10, "type": "root" } },
         { "containerPath": "key", "secret": "key" },
+        { "containerPath": "/up", "mode": "RO", "external": { "provider": "tepui", "name": "up" } },
     ]);
     for old in before.as_array().unwrap() {
         assert_eq!(volume(&line(old), Some(&before)), *old);

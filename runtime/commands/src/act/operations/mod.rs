@@ -65,6 +65,10 @@ enum Verb {
         /// For a drain or a removal: do not reactivate the agents that it has deactivated.
         #[arg(long = "keep_deactivated")]
         keep_deactivated: bool,
+        /// For a conversion whose agent does not respond: give up undoing it, and let tasks start
+        /// on a volume that may be empty.
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         consent: Consent,
     },
@@ -77,8 +81,16 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
         Some(Verb::Cancel {
             id,
             keep_deactivated,
+            force,
             consent,
-        }) => cancel(session, id, *keep_deactivated, *consent),
+        }) => {
+            let request = CancelRequest {
+                keep_deactivated: *keep_deactivated,
+                force: *force,
+                ..CancelRequest::default()
+            };
+            cancel(session, id, request, *consent)
+        }
     }
 }
 
@@ -105,19 +117,15 @@ fn watch(
 fn cancel(
     session: &mut Session<'_, '_>,
     id: &str,
-    keep_deactivated: bool,
+    mut request: CancelRequest,
     consent: Consent,
 ) -> Result<(), Failure> {
     // As for other changes, a part of an ID is not enough: it could match another one next time.
     let path = format!("operations/{}", encoded(id));
     let row: OperationRow = session.view(&path)?;
     let path = path + "/cancel";
-    let mut request = CancelRequest {
-        framework: row.framework_id.clone().unwrap_or_default(),
-        keep_deactivated,
-        dry_run: true,
-        expect: String::new(),
-    };
+    request.framework = row.framework_id.clone().unwrap_or_default();
+    request.dry_run = true;
     let preview: Preview = session.post(&path, &json!(request).to_string())?;
     if !approve(session, &preview, consent)? {
         return Ok(());
@@ -125,6 +133,10 @@ fn cancel(
     request.dry_run = false;
     request.expect = preview.expect;
     session.post::<IgnoredAny>(&path, &json!(request).to_string())?;
+    if request.force {
+        let text = "Gave up the conversion. Compare the volumes that `tepui volumes` lists.";
+        return done(session, consent, text);
+    }
     let mut follower = Follower::watching(session, &row, None);
     follower.skip_notes(&row);
     let mut row = follower.wait(session, &|_| false)?;

@@ -19,7 +19,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use std::time::Duration;
-use tepui_api::change::{Change, Done, Planned};
+use tepui_api::change::{Change, DataEffect, Done, Planned};
 use tepui_api::routes::change::{ChangeOptions, ChangeRequest};
 use tepui_api::schedulers::{AppDetail, DEFINITION_KINDS};
 
@@ -30,6 +30,9 @@ pub struct Common {
     consent: Consent,
     #[command(flatten)]
     pub of: Scheduler,
+    /// The value of `--start_empty`, for the commands that have it.
+    #[arg(skip)]
+    may_start_empty: Vec<String>,
     /// The file that the definition was read from.
     #[arg(skip)]
     source: Option<String>,
@@ -39,6 +42,26 @@ pub struct Common {
     /// Whether the unknown keys of the definition were reported already.
     #[arg(skip)]
     has_warned: bool,
+}
+
+/// The flag of the changes that can separate an app from its data.
+#[derive(Clone, Debug, Default, Args)]
+#[command(next_help_heading = "Change")]
+pub struct StartEmpty {
+    /// Let this named volume, or this app's own volumes, start empty although the change leaves
+    /// other data behind. May be repeated. Neither --yes nor --force replaces it.
+    #[arg(long = "start_empty", value_name = "NAME")]
+    start_empty: Vec<String>,
+}
+
+impl StartEmpty {
+    fn added_to(&self, common: &Common) -> Common {
+        let names = self.start_empty.iter();
+        Common {
+            may_start_empty: names.map(|name| super::service::absolute(name)).collect(),
+            ..common.clone()
+        }
+    }
 }
 
 /// Flags of commands that start a deployment.
@@ -101,6 +124,8 @@ pub struct Rollback {
     earlier: Option<String>,
     #[command(flatten)]
     pub of: OfApp,
+    #[command(flatten)]
+    data: StartEmpty,
 }
 
 /// Flags of `tepui destroy`.
@@ -109,7 +134,8 @@ pub struct Destroy {
     /// Treat the name as a job.
     #[arg(long)]
     job: bool,
-    /// Delete the app's persistent volumes now, even if its scheduler would retain them.
+    /// Delete the app's persistent volumes now, even if its scheduler would retain them. The named
+    /// volumes that it mounts stay.
     #[arg(long, visible_alias = "delete-volumes", conflicts_with = "job")]
     wipe: bool,
     #[command(flatten)]
@@ -178,8 +204,10 @@ pub fn rollback(session: &mut Session<'_, '_>, flags: &Rollback) -> Result<(), F
     let app = flags.of.app.clone();
     let path = flags.of.common.of.path("apps", &app);
     let view: AppDetail = session.view(&path)?;
+    let common = flags.data.added_to(&flags.of.common);
     if let Some(version) = flags.earlier.clone() {
-        return of_app(session, &flags.of, &Change::Revert { app, version });
+        let change = Change::Revert { app, version };
+        return deploy(session, &change, &common, flags.of.deploying).map(drop);
     }
     let before = view.versions.iter().find(|one| **one < view.app.version);
     let broken = before.filter(|version| view.never_served.contains(version));
@@ -211,7 +239,7 @@ pub fn rollback(session: &mut Session<'_, '_>, flags: &Rollback) -> Result<(), F
             "Skipping version {version}, which never became ready."
         ));
     }
-    let Err(failure) = deploy(session, &change, &flags.of.common, deploying) else {
+    let Err(failure) = deploy(session, &change, &common, deploying) else {
         return Ok(());
     };
     if failure.code == code::MISSING && matches!(change, Change::Rollback { .. }) {
@@ -356,6 +384,7 @@ fn make(
     Common {
         consent,
         of,
+        may_start_empty,
         source,
         earlier,
         has_warned,
@@ -395,14 +424,20 @@ fn make(
     if consent.dry_run {
         let text = description(session, preview, &would(&preview.title));
         let text = text + &rehearsal(session, preview);
+        if let Some(refusal) = preview.missing_order(may_start_empty) {
+            session.hint(format_args!("{}", session.shown(&refusal)));
+        }
         return report(session, *consent, &planned, &text).map(|()| None);
     }
+    require_order(session, &planned, may_start_empty)?;
     if !planned.only_adds || session.target.is_protected {
         agree(session, preview, *consent)?;
     }
     let options = ChangeOptions {
         force,
         expect: preview.expect.clone(),
+        // A master of release 0.3.0 rejects this key, but never asks for it.
+        start_empty: preview.needs_order.clone(),
         ..ChangeOptions::default()
     };
     let done: Done = send(session, change, of, options)?;
@@ -414,7 +449,28 @@ fn make(
     }
     // Flush first, so that progress on standard error cannot appear before this line in a log.
     session.around.out.flush()?;
+    // Without a prompt, the user has not seen the preview.
+    say_data(session, &done.data);
     Ok(Some(done))
+}
+
+fn say_data(session: &mut Session<'_, '_>, effects: &[DataEffect]) {
+    for effect in effects {
+        session.hint(format_args!("{}", session.shown(&effect.text)));
+    }
+}
+
+/// Refuses a change that would separate an app from its data without the user's explicit order.
+fn require_order(
+    session: &mut Session<'_, '_>,
+    planned: &Planned,
+    may_start_empty: &[String],
+) -> Result<(), Failure> {
+    let Some(refusal) = planned.preview.missing_order(may_start_empty) else {
+        return Ok(());
+    };
+    say_data(session, &planned.data);
+    Err(Failure::new(code::REFUSED, session.shown(&refusal)))
 }
 
 fn report(

@@ -61,6 +61,27 @@ pub struct CommandFlags {
     /// Run the command on the cluster network, as a member of this group, such as /shop.
     #[arg(long = "network_group", value_name = "GROUP")]
     network_group: Option<String>,
+    /// Mount a named volume, as in /shop/data:/data, or read-only with :ro at the end. The command
+    /// then runs on the volume's host. May be repeated.
+    #[arg(long, value_name = "VOLUME:PATH[:ro]", value_parser = mount)]
+    volume: Vec<Value>,
+    /// Also mount the named volumes of --app. The command can then write while the app does.
+    #[arg(long = "app_volumes", requires = "app")]
+    app_volumes: bool,
+}
+
+/// Reads `--volume` as an entry of a job's `container.volumes`.
+fn mount(text: &str) -> Result<Value, String> {
+    let (name, path, mode) = match text.split(':').collect::<Vec<_>>()[..] {
+        [name, path] => (name, path, "RW"),
+        [name, path, "ro"] => (name, path, "RO"),
+        _ => return Err("write VOLUME:PATH or VOLUME:PATH:ro, as in /shop/data:/data".into()),
+    };
+    if !name.starts_with('/') {
+        return Err("write the volume's full name, such as /shop/data".into());
+    }
+    let external = json!({ "provider": "tepui", "name": name });
+    Ok(json!({ "containerPath": path, "mode": mode, "external": external }))
 }
 
 fn cpus(text: &str) -> Result<f64, String> {
@@ -238,7 +259,7 @@ fn follow(session: &mut Session<'_, '_>, flags: &Flags, job: &str, done: &Done) 
 
 #[cfg(test)]
 mod tests {
-    use super::{at_most_once, cpus, mem};
+    use super::{at_most_once, cpus, mem, mount};
     use serde_json::json;
     use tepui_core::time::Wall;
 
@@ -249,6 +270,15 @@ mod tests {
         assert!(hints.concat().is_empty());
         assert_eq!(job.retries, 0);
         assert_eq!(tepui_formats::write_job(&job)["onPreempted"], "fail");
+    }
+
+    #[test]
+    fn a_volume_needs_its_full_name_and_a_path() {
+        assert_eq!(mount("/shop/data:/data:ro").unwrap()["mode"], "RO");
+        assert_eq!(mount("/shop/data:data").unwrap()["mode"], "RW");
+        for bad in ["/shop/data", "data:/data", "/shop/data:/data:RO?", ""] {
+            assert!(mount(bad).is_err(), "{bad}");
+        }
     }
 
     #[test]

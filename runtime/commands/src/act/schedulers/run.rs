@@ -2,7 +2,10 @@
 
 use super::file::File;
 use super::once::{self, OnceFlags};
-use super::{Common, DeployFlags, Waiting, deploy, make, report, send, unserved, wait};
+use super::{
+    Common, DeployFlags, StartEmpty, Waiting, deploy, make, report, require_order, send, unserved,
+    wait,
+};
 use crate::failure::{Failure, code};
 use crate::files;
 use crate::session::{API, Session, encoded};
@@ -19,7 +22,16 @@ use tepui_api::schedulers::Run;
 const ERROR_BYTES_MAX: u64 = 1 << 20;
 
 /// The flags that apply only to a one-off command.
-const OF_COMMANDS: [&str; 6] = ["app", "image", "env", "cpus", "mem", "network_group"];
+const OF_COMMANDS: [&str; 8] = [
+    "app",
+    "image",
+    "env",
+    "cpus",
+    "mem",
+    "network_group",
+    "volume",
+    "app_volumes",
+];
 
 /// Flags of `tepui run`.
 #[derive(Clone, Debug, Default, Args)]
@@ -43,6 +55,8 @@ pub struct Flags {
     pub(super) user: Option<String>,
     #[command(flatten)]
     pub(super) deploying: DeployFlags,
+    #[command(flatten)]
+    data: StartEmpty,
     #[command(flatten)]
     pub common: Common,
 }
@@ -76,15 +90,27 @@ fn deploy_file(
     let mut common = Common {
         source: (path != "-").then(|| path.display().to_string()),
         has_warned: true,
-        ..flags.common.clone()
+        ..flags.data.added_to(&flags.common)
     };
     // A mistake in a later definition must not leave half of the file deployed.
     for later in &changes[1..] {
         let options = super::dry_run(flags.deploying.force);
-        send::<Planned>(session, later, &common.of, options).map_err(|failure| {
+        let planned = send::<Planned>(session, later, &common.of, options).map_err(|failure| {
             let name = session.shown(later.name());
             Failure::new(failure.code, format!("{name}: {}", failure.message))
         })?;
+        if !common.consent.dry_run
+            && planned
+                .preview
+                .missing_order(&common.may_start_empty)
+                .is_some()
+        {
+            // The hints say how to keep the data.
+            for hint in &planned.hints {
+                session.hint(format_args!("{}", session.shown(hint)));
+            }
+            require_order(session, &planned, &common.may_start_empty)?;
+        }
     }
     for (index, change) in changes.iter().enumerate() {
         // Stop if this deployment is waiting for a promotion. Later definitions may depend on the

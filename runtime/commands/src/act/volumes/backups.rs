@@ -1,7 +1,8 @@
 //! The scheduler's list of backups, and the subcommands that only read it.
 
-use super::is_chosen;
+use super::named::{self, Meaning};
 use super::transfer::{Endpoint, save_to_file};
+use super::{Listed, is_chosen};
 use crate::act::service::{Service, absolute, failed};
 use crate::failure::Failure;
 use crate::find::short;
@@ -20,7 +21,7 @@ pub use tepui_api::schedulers::storage::Backup;
 /// Flags of `tepui volumes backups`.
 #[derive(Clone, Debug, Args)]
 pub struct List {
-    /// Only list the backups of this app, or of the apps in this group.
+    /// Only list the backups of this app or named volume, or of those in this group.
     app: Option<String>,
     /// Print one JSON object per line.
     #[arg(long)]
@@ -30,8 +31,8 @@ pub struct List {
 /// Flags of `tepui volumes save-backup`.
 #[derive(Clone, Debug, Args)]
 pub struct Save {
-    /// A backup ID, or an app for its newest backup.
-    #[arg(value_name = "APP|ID")]
+    /// A backup ID, or an app or a named volume for its newest backup.
+    #[arg(value_name = "VOLUME|APP|ID")]
     name: String,
     file: PathBuf,
     /// Overwrite the file if it exists.
@@ -39,15 +40,53 @@ pub struct Save {
     force: bool,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Default, Deserialize)]
 pub struct Backups {
     pub backups: Vec<Backup>,
     pub volumes: Vec<BackupStatus>,
+    #[serde(default, rename = "namedBackups")]
+    named_backups: Vec<Backup>,
+    #[serde(default, rename = "namedVolumes")]
+    named_volumes: Vec<BackupStatus>,
 }
 
 impl Backups {
     pub fn read(session: &mut Session<'_, '_>, service: &mut Service) -> Result<Backups, Failure> {
         service.get(session, "/v2/backups")
+    }
+
+    /// Keeps the backups of apps, or else those of named volumes. The name of a volume then takes
+    /// the place of an app.
+    pub fn of_kind(mut self, is_named: bool) -> Backups {
+        if is_named {
+            self.backups = std::mem::take(&mut self.named_backups);
+            self.volumes = std::mem::take(&mut self.named_volumes);
+            for one in &mut self.backups {
+                one.app_id = one.owner().to_owned();
+            }
+            for one in &mut self.volumes {
+                one.app_id = one.volume.clone().unwrap_or_default();
+            }
+        }
+        self
+    }
+
+    /// Keeps the backups of both kinds in one list.
+    pub fn merged(mut self) -> Backups {
+        self.backups.append(&mut self.named_backups);
+        self.volumes.append(&mut self.named_volumes);
+        self
+    }
+
+    /// What the argument of a command about backups means. It may also be the ID of a backup.
+    pub fn meaning(self, argument: &str, listed: &Listed) -> Result<Meaning, Failure> {
+        let all = self.merged();
+        match Meaning::of(argument, listed, &all.backups)? {
+            Meaning::Own(id) if all.by_id(&id).is_ok_and(|one| one.volume.is_some()) => {
+                Ok(Meaning::Named(id))
+            }
+            other => Ok(other),
+        }
     }
 
     pub fn of_app<'b>(&'b self, app: &'b str) -> impl Iterator<Item = &'b Backup> {
@@ -157,15 +196,23 @@ impl Backups {
 pub fn list(
     session: &mut Session<'_, '_>,
     service: &mut Service,
+    listed: &Listed,
     flags: &List,
 ) -> Result<(), Failure> {
     let Backups {
         mut backups,
-        volumes,
-    } = Backups::read(session, service)?;
+        mut volumes,
+        ..
+    } = Backups::read(session, service)?.merged();
     let group = flags.app.as_deref();
-    backups.retain(|one| is_chosen(&one.app_id, group));
-    backups.sort_by(|a, b| (&a.app_id, b.taken_at).cmp(&(&b.app_id, a.taken_at)));
+    let mounted = named::chosen(listed, group);
+    let is_wanted = |app: &str, volume: Option<&str>| {
+        is_chosen(volume.unwrap_or(app), group)
+            || mounted.iter().any(|one| Some(one.owner()) == volume)
+    };
+    backups.retain(|one| is_wanted(&one.app_id, one.volume.as_deref()));
+    volumes.retain(|one| is_wanted(&one.app_id, one.volume.as_deref()));
+    backups.sort_by(|a, b| (a.owner(), b.taken_at).cmp(&(b.owner(), a.taken_at)));
     if flags.json {
         return backups.iter().try_for_each(|one| {
             let json = serde_json::to_string(one).expect("plain data");
@@ -173,17 +220,18 @@ pub fn list(
         });
     }
     if backups.is_empty() {
-        let text = match volumes.iter().any(|one| is_chosen(&one.app_id, group)) {
-            true => "No backup is complete yet.",
-            false => "There are no backups. Add `backup: daily` to an app with a volume.",
+        let text = match volumes.is_empty() {
+            false => "No backup is complete yet.",
+            true => "There are no backups. Add `backup: daily` to an app with a volume.",
         };
         session.hint(format_args!("{text}"));
     } else {
         table(session, &backups)?;
     }
-    for status in volumes.iter().filter(|one| is_chosen(&one.app_id, group)) {
+    for status in &volumes {
         if let Some(why) = &status.failure {
-            let text = format!("The last backup of {} failed: {why}", status.app_id);
+            let owner = status.volume.as_ref().unwrap_or(&status.app_id);
+            let text = format!("The last backup of {owner} failed: {why}");
             session.hint(format_args!("{}", session.shown(&text)));
         }
     }
@@ -209,7 +257,9 @@ fn table(session: &mut Session<'_, '_>, backups: &[Backup]) -> Result<(), Failur
         };
         let volume = one.volume_id.rsplit('.').next().unwrap_or_default();
         let texts = [
-            one.app_id.clone(),
+            one.volume
+                .as_ref()
+                .map_or(one.app_id.clone(), |name| format!("volume:{name}")),
             span(now.since(one.taken_at)),
             one.state.clone(),
             (names.get(&one.agent_id).cloned()).unwrap_or_else(|| one.place()),
@@ -226,13 +276,21 @@ fn table(session: &mut Session<'_, '_>, backups: &[Backup]) -> Result<(), Failur
 pub fn save(
     session: &mut Session<'_, '_>,
     service: &mut Service,
-    volumes: &[super::Volume],
+    listed: &Listed,
     flags: &Save,
 ) -> Result<(), Failure> {
-    let all = Backups::read(session, service)?;
-    let app = absolute(&flags.name);
-    let backup = if all.of_app(&app).next().is_none() && !flags.name.starts_with('/') {
-        all.by_id(&flags.name)?
+    let meaning = Backups::read(session, service)?.meaning(&flags.name, listed)?;
+    let all = Backups::read(session, service)?.of_kind(meaning.is_named());
+    let copies = named::as_owned(listed);
+    let volumes = if meaning.is_named() {
+        &copies
+    } else {
+        &listed.volumes
+    };
+    let name = meaning.only()?;
+    let app = absolute(name);
+    let backup = if all.of_app(&app).next().is_none() && !name.starts_with('/') {
+        all.by_id(name)?
     } else {
         match super::attached(volumes, &app)[..] {
             [] => all.newest(&app, None)?,
@@ -268,6 +326,7 @@ mod tests {
         Backup {
             id: id.into(),
             app_id: "/db".into(),
+            volume: None,
             volume_id: volume.into(),
             agent_id: agent.into(),
             host: agent.into(),
@@ -288,8 +347,9 @@ mod tests {
                 app_id: "/db".into(),
                 newest_backup: Some("new".into()),
                 requested: false,
-                failure: None,
+                ..BackupStatus::default()
             }],
+            ..Backups::default()
         };
         let advice = all.earlier_data(&all.backups[0], Moment(0)).unwrap();
         assert!(advice.contains("--backup old"), "{advice}");

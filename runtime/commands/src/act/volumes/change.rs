@@ -3,10 +3,11 @@
 mod backups;
 mod client_side;
 mod decide;
+mod named;
 mod operation;
 mod waiter;
 
-pub use operation::Choices;
+pub use operation::{Choices, Convert, Import};
 
 use super::{Steps, Volume, attached, read, several};
 use crate::act::service::{Service, advised, app_path, failed};
@@ -26,8 +27,10 @@ use waiter::Waiter;
 pub struct Changer<'c, 'a, 'w> {
     pub session: &'c mut Session<'a, 'w>,
     pub service: Service,
-    /// All volumes, as listed when the command started.
+    /// All volumes of the kind that the command is about, as listed when it started.
     pub all: &'c [Volume],
+    /// Whether that kind is named volumes. Their `app_id` is then their name.
+    pub is_named: bool,
     /// The response that contains `all`.
     pub listed: &'c Listed,
 }

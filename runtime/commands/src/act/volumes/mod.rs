@@ -1,7 +1,8 @@
-//! `tepui volumes`: the persistent volumes of apps.
+//! `tepui volumes`: the persistent volumes of apps, and the named volumes of groups.
 
 mod backups;
 mod change;
+mod named;
 mod transfer;
 
 use super::Consent;
@@ -14,11 +15,12 @@ use crate::session::Session;
 use crate::table::{Cell, Head, Table};
 use crate::text::{Tone, clock, command, json_line, mib};
 use clap::{Args, Subcommand};
+use named::Meaning;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 use tepui_api::query::LIMIT_MAX;
-use tepui_api::schedulers::storage::{Deletion, Listed, Volume};
+use tepui_api::schedulers::storage::{Listed, Volume};
 use tepui_api::view::AgentRow;
 
 /// Flags of `tepui volumes`.
@@ -26,7 +28,7 @@ use tepui_api::view::AgentRow;
 pub struct Flags {
     #[command(subcommand)]
     verb: Option<Verb>,
-    /// Only list the volumes of this app, or of the apps in this group.
+    /// Only list this named volume, the volumes of this app, or those in this group.
     app: Option<String>,
     /// Print one JSON object per line.
     #[arg(long)]
@@ -49,6 +51,8 @@ enum Verb {
     Save(transfer::Save),
     /// Restore a backup into a new volume for an app. The current volume is kept.
     Restore {
+        /// A named volume, or an app that has or mounts one.
+        #[arg(value_name = "VOLUME|APP")]
         app: String,
         /// A tar file written by `tepui volumes save` or `save-backup` [default: the app's newest
         /// backup].
@@ -66,11 +70,28 @@ enum Verb {
         #[command(flatten)]
         steps: Steps,
     },
+    /// Replace a volume's data with the files in any tar file. The current data is kept.
+    Import(change::Import),
+    /// Turn an app's own volume into a named volume of its group, without a copy.
+    Convert(change::Convert),
+    /// Give a named volume another name, and keep its data. Its apps restart.
+    Rename {
+        /// The volume's full name.
+        #[arg(value_name = "VOLUME")]
+        name: String,
+        /// The new full name, or a name in the same group.
+        new: String,
+        /// Remove the volume's size. Otherwise the agent briefly needs its size twice.
+        #[arg(long = "without_size")]
+        without_size: bool,
+        #[command(flatten)]
+        steps: Steps,
+    },
     /// Recover a kept or replaced volume and attach it to its app. A destroyed app is recreated.
     #[command(visible_alias = "undelete")]
     TakeBack {
-        /// A volume ID, or an app to recover the volumes most recently detached from it.
-        #[arg(value_name = "APP|ID")]
+        /// A volume ID, or an app or a named volume to recover what it has lost most recently.
+        #[arg(value_name = "VOLUME|APP|ID")]
         name: String,
         /// The volumes to replace, if the app has more volumes than are recovered.
         #[arg(long, value_name = "ID")]
@@ -80,8 +101,9 @@ enum Verb {
     },
     /// Stop an instance, copy its volume to another agent, and start it there.
     Move {
-        /// A volume ID, or an app that has one volume.
-        #[arg(value_name = "APP|ID")]
+        /// A volume ID, an app that has one volume, or a named volume or an app that mounts it.
+        /// Named volumes that share an app move together.
+        #[arg(value_name = "VOLUME|APP|ID")]
         name: String,
         /// The destination agent: full ID, host name, IP address or host:port.
         #[arg(long = "to", value_name = "AGENT")]
@@ -92,14 +114,16 @@ enum Verb {
     /// Detach a volume from its app and keep it. The instance starts on an idle or empty volume.
     #[command(visible_alias = "detach")]
     SetAside {
-        /// The volume's full ID.
+        /// A named volume, or a volume's full ID.
+        #[arg(value_name = "VOLUME|ID")]
         id: String,
         #[command(flatten)]
         consent: Consent,
     },
     /// Delete an unused volume and its data.
     Wipe {
-        /// The volume's full ID.
+        /// A named volume, or a volume's full ID.
+        #[arg(value_name = "VOLUME|ID")]
         id: String,
         #[command(flatten)]
         consent: Consent,
@@ -108,6 +132,8 @@ enum Verb {
     Backups(backups::List),
     /// Back up an app's volumes to another host now. Such a backup is kept until you wipe it.
     Backup {
+        /// A named volume, or an app for all volumes that it has or mounts.
+        #[arg(value_name = "VOLUME|APP")]
         app: String,
         /// How long to wait for the backup. It continues after that.
         #[arg(long, value_name = "TIME", value_parser = span, default_value = "1h")]
@@ -117,10 +143,10 @@ enum Verb {
     SaveBackup(backups::Save),
     /// Delete a backup.
     WipeBackup {
-        /// A backup ID, or with --all an app.
-        #[arg(value_name = "ID|APP")]
+        /// A backup ID, or with --all an app or a named volume.
+        #[arg(value_name = "ID|APP|VOLUME")]
         name: String,
-        /// Delete all backups of the app.
+        /// Delete all backups of the app or the named volume.
         #[arg(long)]
         all: bool,
         #[command(flatten)]
@@ -177,21 +203,29 @@ fn used(volume: &Volume) -> String {
 
 /// Whether an app matches the app or group on the command line.
 fn is_chosen(app: &str, group: Option<&str>) -> bool {
-    let group = absolute(group.unwrap_or_default());
+    let group = group.unwrap_or_default();
+    // Lists take the prefixes of the other subcommands, but show both kinds.
+    let group = absolute(group.split_once(':').map_or(group, |(_, name)| name));
     format!("{app}/").starts_with(&format!("{}/", group.trim_end_matches('/')))
 }
 
-fn name_deletions(session: &mut Session<'_, '_>, all: &[Deletion], flags: &Flags) {
+fn name_deletions(session: &mut Session<'_, '_>, listed: &Listed, flags: &Flags) {
     if flags.json {
         return;
     }
-    for one in all
-        .iter()
-        .filter(|one| is_chosen(&one.app_id, flags.app.as_deref()))
-    {
-        let host = one.host.as_deref().unwrap_or("its host");
-        let text = format!("{} is deleted as soon as {host} offers it.", one.id);
-        session.hint(format_args!("{}", session.shown(&text)));
+    for one in listed.deleting.iter().chain(&listed.named_deleting) {
+        let what = match &one.volume {
+            Some(name) => format!("A copy of {name}"),
+            None => one.id.clone(),
+        };
+        if is_chosen(
+            one.volume.as_ref().unwrap_or(&one.app_id),
+            flags.app.as_deref(),
+        ) {
+            let host = one.host.as_deref().unwrap_or("its host");
+            let text = format!("{what} is deleted as soon as {host} offers it.");
+            session.hint(format_args!("{}", session.shown(&text)));
+        }
     }
 }
 
@@ -273,30 +307,80 @@ fn several(app: &str, advice: &str) -> Failure {
     ))
 }
 
+impl Verb {
+    /// Finds the app or the named volumes that the subcommand is about.
+    fn meaning(
+        &self,
+        session: &mut Session<'_, '_>,
+        service: &mut Service,
+        listed: &Listed,
+    ) -> Result<Meaning, Failure> {
+        let of = |argument: &str| Meaning::of(argument, listed, &[]);
+        Ok(match self {
+            Verb::Save(transfer::Save { name, .. })
+            | Verb::Import(change::Import { name, .. })
+            | Verb::Restore { app: name, .. }
+            | Verb::Backup { app: name, .. }
+            | Verb::Move { name, .. } => of(name)?,
+            Verb::TakeBack { name, .. } => match of(name)? {
+                // An app that has changed to named volumes may have left its own behind.
+                Meaning::Mounted(app, _) if listed.volumes.iter().any(|one| one.app_id == app) => {
+                    Meaning::Own(app)
+                }
+                other => other,
+            },
+            Verb::SetAside { id, .. } | Verb::Wipe { id, .. } => of(id)?.without_mounts(),
+            Verb::WipeBackup { name, .. } => {
+                let all = backups::Backups::read(session, service)?;
+                all.meaning(name, listed)?.without_mounts()
+            }
+            Verb::Rename { name, .. } => {
+                Meaning::Named(absolute(name.strip_prefix(named::VOLUME).unwrap_or(name)))
+            }
+            // These read their arguments themselves.
+            Verb::Convert(_) | Verb::Backups(_) | Verb::SaveBackup(_) => {
+                Meaning::Own(String::new())
+            }
+        })
+    }
+}
+
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
     let mut service = Service::named(session, flags.framework.as_deref())?;
     let listed: Listed = service.get(session, "/v2/volumes")?;
     let Some(verb) = &flags.verb else {
-        list(session, listed.volumes, flags)?;
-        name_deletions(session, &listed.deleting, flags);
+        list(session, &listed, flags)?;
+        name_deletions(session, &listed, flags);
         return Ok(());
     };
-    let all = &listed.volumes;
+    let meaning = verb.meaning(session, &mut service, &listed)?;
+    let is_named = meaning.is_named();
+    let copies = named::as_owned(&listed);
+    let all = if is_named { &copies } else { &listed.volumes };
     let mut at = change::Changer {
         session,
         service,
         all,
+        is_named,
         listed: &listed,
     };
+    // For the commands that take an owner, the ID of a copy stands for its named volume.
+    let owner = |name: &str| match copies.iter().find(|one| is_named && one.id == name) {
+        Some(copy) => copy.owner().to_owned(),
+        None => absolute(name),
+    };
     match verb {
-        Verb::Save(flags) => transfer::save(at.session, &at.service, all, flags),
+        Verb::Save(flags) => {
+            let find = if is_named { named::copy } else { one };
+            transfer::save(at.session, &at.service, find(all, meaning.only()?)?, flags)
+        }
         Verb::Restore {
-            app,
             file,
             backup,
             agent,
             replace,
             steps,
+            ..
         } => {
             let choices = change::Choices {
                 file: file.as_deref(),
@@ -304,36 +388,77 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
                 agent: agent.as_deref(),
                 replace: replace.as_deref(),
             };
-            at.restore(&absolute(app), &choices, *steps)
+            at.restore(&owner(meaning.only()?), &choices, *steps)
         }
-        Verb::TakeBack {
-            name,
-            replace,
+        Verb::Import(flags) => at.import(&owner(meaning.only()?), flags),
+        Verb::Convert(flags) => at.convert(flags),
+        Verb::Rename {
+            new,
+            without_size,
             steps,
-        } => at.take_back(name, replace, *steps),
-        Verb::Move { name, agent, steps } => at.relocate(name, agent, *steps),
-        Verb::SetAside { id, consent } => at.set_aside(by_id(all, id)?, *consent),
-        Verb::Backups(flags) => backups::list(at.session, &mut at.service, flags),
-        Verb::Backup { app, timeout } => at.back_up(&absolute(app), *timeout),
-        Verb::SaveBackup(flags) => backups::save(at.session, &mut at.service, all, flags),
-        Verb::WipeBackup { name, all, consent } => at.wipe_backups(name, *all, *consent),
-        Verb::Wipe { id, consent } => at.wipe(by_id(all, id)?, *consent),
+            ..
+        } => at.give_names(
+            meaning.only()?,
+            std::slice::from_ref(new),
+            *without_size,
+            *steps,
+        ),
+        Verb::TakeBack { replace, .. } if is_named && !replace.is_empty() => Err(Failure::usage(
+            "--replace does not apply to a named volume, which has only one current copy",
+        )),
+        Verb::TakeBack { steps, .. } if is_named => at.take_back_named(meaning.only()?, *steps),
+        Verb::TakeBack { replace, steps, .. } => at.take_back(meaning.only()?, replace, *steps),
+        // All volumes of an app are in one set, so any of them stands for it.
+        Verb::Move { agent, steps, .. } if is_named => {
+            at.relocate_named(&meaning.all()[0], agent, *steps)
+        }
+        Verb::Move { agent, steps, .. } => at.relocate(meaning.only()?, agent, *steps),
+        Verb::SetAside { consent, .. } if is_named => at.set_aside_named(meaning.only()?, *consent),
+        Verb::SetAside { consent, .. } => at.set_aside(by_id(all, meaning.only()?)?, *consent),
+        Verb::Backups(flags) => backups::list(at.session, &mut at.service, &listed, flags),
+        Verb::Backup { timeout, .. } => {
+            let mut names = meaning.all().iter();
+            names.try_for_each(|name| at.back_up(&owner(name), *timeout))
+        }
+        Verb::SaveBackup(flags) => backups::save(at.session, &mut at.service, &listed, flags),
+        Verb::WipeBackup { all, consent, .. } => at.wipe_backups(meaning.only()?, *all, *consent),
+        Verb::Wipe { consent, .. } if is_named => at.wipe_named(meaning.only()?, *consent),
+        Verb::Wipe { consent, .. } => at.wipe(by_id(all, meaning.only()?)?, *consent),
     }
 }
 
-fn list(session: &mut Session<'_, '_>, mut all: Vec<Volume>, flags: &Flags) -> Result<(), Failure> {
-    all.retain(|one| is_chosen(&one.app_id, flags.app.as_deref()));
-    all.sort_by(|one, other| one.app_id.cmp(&other.app_id));
+fn list(session: &mut Session<'_, '_>, listed: &Listed, flags: &Flags) -> Result<(), Failure> {
+    let wanted = flags.app.as_deref();
+    let mut own = Vec::from_iter(
+        listed
+            .volumes
+            .iter()
+            .filter(|one| is_chosen(&one.app_id, wanted)),
+    );
+    own.sort_by(|one, other| one.app_id.cmp(&other.app_id));
+    let copies = named::chosen(listed, wanted);
     if flags.json {
-        return all.iter().try_for_each(|one| {
+        return own.iter().chain(&copies).try_for_each(|one| {
             let json = serde_json::to_string(one).expect("plain data");
             session.say(format_args!("{}", json_line(&json)))
         });
     }
-    if all.is_empty() {
+    if own.is_empty() && copies.is_empty() {
         session.hint(format_args!("There are no volumes."));
-        return Ok(());
     }
+    if !own.is_empty() {
+        table(session, &own)?;
+    }
+    if !own.is_empty() && !copies.is_empty() {
+        session.say(format_args!(""))?;
+    }
+    if !copies.is_empty() {
+        named::table(session, &copies)?;
+    }
+    Ok(())
+}
+
+fn table(session: &mut Session<'_, '_>, all: &[&Volume]) -> Result<(), Failure> {
     let head = |title| Head {
         title,
         is_number: matches!(title, "SIZE" | "USED" | "NUMBER"),

@@ -1,6 +1,6 @@
 //! Copies archives of volumes from and to agents.
 
-use super::{Volume, one};
+use super::Volume;
 use crate::act::service::{Service, failed, refusal, whole};
 use crate::agents::find_agent;
 use crate::exec::signals::EndSignals;
@@ -18,6 +18,7 @@ use std::io::{self, Read, Write};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use tepui_api::schedulers::named_volumes::NamedVolume;
 use tepui_core::ids::AgentId;
 use tepui_http::Link;
 use tepui_process::http::client::Expect;
@@ -57,9 +58,9 @@ const USTAR: Range<usize> = 257..262;
 /// Flags of `tepui volumes save`.
 #[derive(Clone, Debug, Args)]
 pub struct Save {
-    /// A volume ID, or an app that has one volume.
-    #[arg(value_name = "APP|ID")]
-    name: String,
+    /// A named volume, a volume ID, or an app that has one volume.
+    #[arg(value_name = "VOLUME|APP|ID")]
+    pub name: String,
     file: PathBuf,
     /// Save the volume even if a task is using it. Files that change during the copy may be
     /// inconsistent.
@@ -227,6 +228,31 @@ impl Endpoint {
 
 /// Rejects a file that is obviously not a saved volume. The agent validates the rest.
 pub fn check_archive(path: &Path) -> Result<(), Failure> {
+    check_tar(path, &COMPRESSIONS, "restore")
+}
+
+/// Rejects a file in a format that agents cannot import. They unpack gzip and zstd.
+pub fn check_import(path: &Path) -> Result<(), Failure> {
+    check_tar(path, &COMPRESSIONS[2..], "import")
+}
+
+/// Copies standard input to a temporary file, because an upload may have to start again.
+pub fn spool() -> Result<tempfile::NamedTempFile, Failure> {
+    let copy = || {
+        let mut file = tempfile::NamedTempFile::new()?;
+        io::copy(&mut io::stdin().lock(), &mut file)?;
+        Ok(file)
+    };
+    copy().map_err(|error: io::Error| {
+        let directory = std::env::temp_dir();
+        failed(format!(
+            "cannot copy standard input to {}: {error}",
+            directory.display()
+        ))
+    })
+}
+
+fn check_tar(path: &Path, refused: &[(&[u8], &str)], verb: &str) -> Result<(), Failure> {
     let shown = path.display();
     let cannot_read = |error| unreadable(path, &error);
     // Require a regular file, not a pipe, because the upload rereads it if the agent is not ready
@@ -241,12 +267,9 @@ pub fn check_archive(path: &Path) -> Result<(), Failure> {
     if header.get(USTAR) == Some(b"ustar") {
         return Ok(());
     }
-    match COMPRESSIONS
-        .iter()
-        .find(|(start, _)| header.starts_with(start))
-    {
+    match refused.iter().find(|(start, _)| header.starts_with(start)) {
         Some((_, program)) => Err(failed(format!(
-            "{shown} is compressed: unpack it with {program}, and restore the tar file"
+            "{shown} is compressed: unpack it with {program}, and {verb} the tar file"
         ))),
         None => Ok(()),
     }
@@ -274,11 +297,16 @@ async fn read_file(
 pub fn save(
     session: &mut Session<'_, '_>,
     service: &Service,
-    all: &[Volume],
+    volume: &Volume,
     flags: &Save,
 ) -> Result<(), Failure> {
-    let volume = one(all, &flags.name)?;
     if volume.task_id.is_some() && !flags.live {
+        if let Some(name) = &volume.name {
+            let users = NamedVolume::from(volume).users();
+            return Err(failed(format!(
+                "a task uses the volume {name}: stop what mounts it ({users}), or add --live"
+            )));
+        }
         return Err(failed(format!(
             "a task of {} uses the volume: stop it first with `{}`, or add --live",
             volume.app_id,

@@ -1,5 +1,6 @@
 //! The web UI's pages for the list of apps, for the details of one app, and for deployments.
 
+use super::volumes::{self, NamedRow};
 use super::{Links, bounded, sentence, when};
 use crate::graphs::{Graphs, Period};
 use crate::html as h;
@@ -11,12 +12,13 @@ use tepui_api::log::instance_name;
 use tepui_api::model::{Task, TaskState};
 use tepui_api::rights::{Object, Verb};
 use tepui_api::routes::apps;
+use tepui_api::schedulers::named_volumes;
 use tepui_api::schedulers::volumes::{Removal, Volumes};
 use tepui_api::schedulers::{self, Api, App, AppDetail, Deployment, Rows, StepApp, Wanted};
 use tepui_api::schedulers::{Connection, FailedDeployment, Failure, Instance, short_version};
 use tepui_api::text::{ended, shortened};
 use tepui_api::view::OperationRow;
-use tepui_api::{Context, Response, Stop};
+use tepui_api::{Context, Refusal, Response, Stop};
 use tepui_usage_history::{AppUsage, Range};
 
 /// The maximum number of groups that the list offers as filters.
@@ -33,6 +35,7 @@ struct ListPage<'a> {
     view: &'a Rows<App>,
     wanted: Wanted<'a>,
     removals: Vec<Removal>,
+    named: Vec<NamedRow<'a>>,
     buttons: Vec<Button>,
 }
 
@@ -45,6 +48,7 @@ struct Page<'a> {
     buttons: Vec<Button>,
     may_change: bool,
     operations: Vec<OperationRow>,
+    named: Vec<NamedRow<'a>>,
     /// `None` if the scheduler reports no usage.
     graphs: Option<Graphs<'a>>,
     /// The id of the task whose graphs the user has chosen. Empty for the whole app.
@@ -270,9 +274,16 @@ pub fn list(context: &Context<'_>) -> Result<Response, Stop> {
     let wanted = Wanted::of(&context.parameters);
     let list = apps::rows(context, to)?;
     let view = &list.rows;
-    let removals = match !wanted.status.is_empty() || wanted.offset > 0 {
-        true => Vec::new(),
-        false => Volumes::read(to)?.removals(wanted.name),
+    let mut all = match !wanted.status.is_empty() || wanted.offset > 0 {
+        true => Volumes::default(),
+        false => Volumes::read(to)?,
+    };
+    let named = all.take_named(&|name| name.contains(wanted.name));
+    let removals = all.removals(wanted.name);
+    // Only a list that is filtered by a name is short enough for graphs.
+    let usage = match wanted.name {
+        "" => Vec::new(),
+        _ => volumes::read_usage(to, &named, None)?,
     };
     let links = Links::new(context, &view.scheduler);
     let buttons = vec![
@@ -297,6 +308,7 @@ pub fn list(context: &Context<'_>) -> Result<Response, Stop> {
         view,
         wanted,
         removals,
+        named: volumes::rows(&named, &usage, None),
         buttons,
     })
 }
@@ -335,9 +347,22 @@ pub fn one(context: &Context<'_>) -> Result<Response, Stop> {
             first.calls.extend(second.calls);
             return Err(Stop::Calls(first));
         }
+        (Err(Stop::Refused(missing @ Refusal::NotFound(..))), Ok(_)) => {
+            // An operation links to its subjects as apps, but they can be named volumes.
+            let name = format!("/{}", context.name(0).trim_matches('/'));
+            let found = named_volumes::matching(to, &name).map_err(Stop::Calls)?;
+            if found.iter().all(|one| one.name != name) {
+                return Err(missing.into());
+            }
+            return Ok(Response::redirect(named_volumes::page(
+                to.scheduler(),
+                &name,
+            )));
+        }
         (app, operations) => (app?, operations?),
     };
     apps::complete(to, &mut view)?;
+    let of_volumes = volumes::read_usage(to, &view.named_volumes, period)?;
     let links = Links::new(context, &view.scheduler);
     let id = view.app.id.as_str();
     let object = Object::App(view.app.id.clone());
@@ -369,6 +394,7 @@ pub fn one(context: &Context<'_>) -> Result<Response, Stop> {
         view: &view,
         buttons,
         operations,
+        named: volumes::rows(&view.named_volumes, &of_volumes, period),
         may_change: context.may(Verb::UpdateApps, &object),
     })
 }

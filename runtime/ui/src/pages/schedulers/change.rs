@@ -33,8 +33,8 @@ pub fn change(context: &Context<'_>) -> Result<Response, Stop> {
     let scheduler = || Connection::selected(context, change.api());
     let (status, preview, problem) = match result {
         Ok(Changed::Planned(mut planned)) => {
-            // The hints about a definition are on the page of its editor.
-            if change.verb() == Verb::ManageData {
+            // The other hints about a definition are on the page of its editor.
+            if change.verb() == Verb::ManageData || !planned.data.is_empty() {
                 planned.preview.effects.append(&mut planned.hints);
             }
             (200, planned.preview, None)

@@ -43,7 +43,24 @@ pub fn definition(session: &mut Session<'_, '_>, wanted: &Wanted<'_>) -> Result<
                             run `tepui exec`.";
                 session.hint(format_args!("{text}"));
             }
-            of_app(&one_off::job_name(app.id.as_str(), wanted.suffix), app)
+            let has_mounts = wanted.flags.app_volumes;
+            if has_mounts && !app.has_mounts() {
+                let text = format!(
+                    "--app_volumes needs an app that mounts named volumes, and {} mounts none",
+                    app.id
+                );
+                return Err(Failure::usage(text));
+            }
+            if app.has_mounts() && !has_mounts && wanted.flags.volume.is_empty() {
+                let text = "The command does not get the app's named volumes. To mount them, add \
+                            --app-volumes.";
+                session.hint(format_args!("{text}"));
+            }
+            of_app(
+                &one_off::job_name(app.id.as_str(), wanted.suffix),
+                app,
+                has_mounts,
+            )
         }
     };
     apply(wanted.flags, wanted.words, &mut job);
@@ -76,7 +93,7 @@ fn read_app(session: &mut Session<'_, '_>, name: &str) -> Result<App, Failure> {
 }
 
 /// A job that runs in the same surroundings as the instances of `app`.
-fn of_app(name: &str, app: App) -> Value {
+fn of_app(name: &str, app: App, has_mounts: bool) -> Value {
     let read = tepui_formats::job(&plain("command"), Wall(0));
     let (mut job, _) = read.expect("the definition is constant");
     let volumes = app.persistent_volumes();
@@ -93,6 +110,13 @@ fn of_app(name: &str, app: App) -> Value {
         container.options.entrypoint = None;
         container.options.command.clear();
         container.options.enforces_volume_size = false;
+        if !has_mounts {
+            container.mounts.clear();
+        }
+        for mount in &mut container.mounts {
+            // A job always writes beside other tasks.
+            mount.is_concurrent = false;
+        }
     }
     job.user = app.user;
     job.fetch = app.fetch;
@@ -112,11 +136,16 @@ fn of_app(name: &str, app: App) -> Value {
 }
 
 fn apply(flags: &CommandFlags, words: &[String], job: &mut Value) {
+    if job["container"].is_null() && (flags.image.is_some() || !flags.volume.is_empty()) {
+        job["container"] = json!({ "type": "MESOS" });
+    }
     if let Some(image) = &flags.image {
-        if job["container"].is_null() {
-            job["container"] = json!({ "type": "MESOS" });
-        }
         job["container"]["image"] = json!(image);
+    }
+    if !flags.volume.is_empty() {
+        let volumes = &mut job["container"]["volumes"];
+        let earlier = volumes.as_array().into_iter().flatten();
+        *volumes = earlier.chain(&flags.volume).cloned().collect();
     }
     for (name, value) in &flags.env {
         set_variable(job, json!({ "name": name, "value": value }));
@@ -200,6 +229,28 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_command_mounts_only_the_named_volumes_that_its_flags_ask_for() {
+        let external = json!({ "provider": "tepui", "name": "/shop/up", "concurrent": true });
+        let app = json!({ "id": "/shop/web", "cmd": "true", "container": {
+            "type": "MESOS", "volumes": [{ "containerPath": "up", "external": external }],
+        } });
+        let app = tepui_formats::apps(&app).unwrap().remove(0);
+        let flags = CommandFlags {
+            volume: vec![super::super::mount("/shop/data:data:ro").unwrap()],
+            ..CommandFlags::default()
+        };
+        let mounted = |mut job: Value| {
+            apply(&flags, &[String::from("ls")], &mut job);
+            let (job, _) = tepui_formats::job(&job, Wall(0)).unwrap();
+            assert_eq!(job.validate(), Ok(()));
+            Vec::from_iter(job.mounts().iter().map(|mount| mount.volume.clone()))
+        };
+        assert_eq!(mounted(plain("a")), ["/shop/data"]);
+        assert_eq!(mounted(of_app("a", app.clone(), false)), ["/shop/data"]);
+        assert_eq!(mounted(of_app("a", app, true)), ["/shop/up", "/shop/data"]);
+    }
+
+    #[test]
     fn a_command_gets_all_of_an_app_but_its_data() {
         let app = json!({
             "id": "/shop/back/db", "cpus": 2, "mem": 512, "user": "postgres",
@@ -213,7 +264,7 @@ mod tests {
             ] },
         });
         let app = tepui_formats::apps(&app).unwrap().remove(0);
-        let mut job = of_app("tepui-run.shop_back_db.1", app);
+        let mut job = of_app("tepui-run.shop_back_db.1", app, false);
         let words = [String::from("migrate"), String::from("a b")];
         let flags = CommandFlags {
             image: Some("postgres:17".into()),

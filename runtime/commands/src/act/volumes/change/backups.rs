@@ -16,11 +16,13 @@ use tepui_api::act::Preview;
 impl Changer<'_, '_, '_> {
     /// Requests a backup of each instance, and waits for the results.
     pub fn back_up(&mut self, app: &str, timeout: Duration) -> Result<(), Failure> {
-        let before = Backups::read(self.session, &mut self.service)?;
-        self.call("POST", "/v2/backups", &json!({ "appId": app }))?;
+        let is_named = self.is_named;
+        let before = Backups::read(self.session, &mut self.service)?.of_kind(is_named);
+        let key = if is_named { "volume" } else { "appId" };
+        self.call("POST", "/v2/backups", &json!({ key: app }))?;
         let mut waiter = Waiter::new(timeout);
         let after = waiter.until(self.session, &mut self.service, |session, service| {
-            let all = Backups::read(session, service)?;
+            let all = Backups::read(session, service)?.of_kind(is_named);
             let is_running = (all.volumes.iter()).any(|one| one.app_id == app && one.requested);
             Ok(match is_running {
                 true => Continue("the backup runs, or waits for another on its agent".into()),
@@ -57,14 +59,15 @@ impl Changer<'_, '_, '_> {
         is_all: bool,
         consent: Consent,
     ) -> Result<(), Failure> {
-        let all = Backups::read(self.session, &mut self.service)?;
+        let all = Backups::read(self.session, &mut self.service)?.of_kind(self.is_named);
         let app = absolute(name);
         let doomed = if is_all {
             all.newest(&app, None)?;
             Vec::from_iter(all.of_app(&app))
         } else if all.of_app(&app).next().is_some() {
             let list = command(&["volumes", "backups", &app]);
-            let text = format!("{app} is an app: add --all, or name an ID from `{list}`");
+            let kind = if self.is_named { "a volume" } else { "an app" };
+            let text = format!("{app} is {kind}: add --all, or name an ID from `{list}`");
             return Err(Failure::new(code::USAGE, text));
         } else {
             vec![all.by_id(name)?]

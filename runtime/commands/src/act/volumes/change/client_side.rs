@@ -169,9 +169,10 @@ impl<'c> Changer<'c, '_, '_> {
             volumes: vec![PlannedVolume {
                 has_instance,
                 replaces: replaced.map(|old| self.describe(old)).transpose()?,
+                ..PlannedVolume::default()
             }],
-            backup: None,
             warnings: Vec::from_iter(other.map(|other| Warning::shares_host(&other.id))),
+            ..VolumePlan::default()
         })
     }
 

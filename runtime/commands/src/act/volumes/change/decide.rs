@@ -56,7 +56,7 @@ impl<'c> Changer<'c, '_, '_> {
     }
 
     /// Fails if any of these volumes is on an unreachable agent, where no task could start.
-    fn require_agents_of(&mut self, volumes: &[&Volume]) -> Result<(), Failure> {
+    pub(super) fn require_agents_of(&mut self, volumes: &[&Volume]) -> Result<(), Failure> {
         for volume in volumes {
             let agent = self.agent(&volume.agent_id)?;
             if is_absent(agent.as_ref()) {
@@ -64,6 +64,12 @@ impl<'c> Changer<'c, '_, '_> {
                 let app = &volume.app_id;
                 let place = volume.place();
                 let state = state_in_words(agent.as_ref());
+                if self.is_named {
+                    return Err(failed(format!(
+                        "that copy is on {place}, which is {state}, so the apps that mount {app} \
+                         would stop. Bring that host back, or scale them to 0 first"
+                    )));
+                }
                 return Err(failed(format!(
                     "{id} is on {place}, which is {state}, so {app} would stop. Bring that host \
                      back, or scale {app} to 0 first"
@@ -254,13 +260,14 @@ impl<'c> Changer<'c, '_, '_> {
     }
 
     /// Waits until the agent has deleted a volume. Does not wait if the agent is unreachable.
-    fn is_deleted(&mut self, volume: &Volume) -> bool {
+    pub(super) fn is_deleted(&mut self, volume: &Volume) -> bool {
         let agent = self.agent(&volume.agent_id);
         let is_away = agent.is_ok_and(|agent| is_absent(agent.as_ref()));
         let mut waiter = Waiter::new(DELETION_TIMEOUT);
         let deleted = waiter.until(self.session, &mut self.service, |session, service| {
             let listed: Listed = service.get(session, "/v2/volumes")?;
-            let is_pending = listed.deleting.iter().any(|one| one.id == volume.id);
+            let mut pending = listed.deleting.iter().chain(&listed.named_deleting);
+            let is_pending = pending.any(|one| one.id == volume.id);
             Ok(match is_pending && !is_away {
                 true => Continue("the agent has not deleted the volume yet".into()),
                 false => Break(!is_pending),

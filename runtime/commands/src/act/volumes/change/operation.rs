@@ -1,8 +1,8 @@
-//! `move` and `restore`, which start an operation in the scheduler and watch it.
+//! The subcommands that start an operation in the scheduler, and watch it.
 
 use super::super::backups::Backups;
-use super::super::one;
-use super::super::transfer::{Endpoint, Origin, check_archive};
+use super::super::transfer::{Endpoint, Origin, check_archive, check_import, spool};
+use super::super::{named, one};
 use super::client_side::Cleanup;
 use super::waiter::Waiter;
 use super::{Changer, Steps};
@@ -10,17 +10,20 @@ use crate::act::agents;
 use crate::act::operations::follow::{Agents, Follower, new_id};
 use crate::act::service::{absolute, advised, after, consents, done, failed, until};
 use crate::failure::{Failure, code};
+use clap::Args;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::json;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::ControlFlow::Break;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
+use tepui_api::change::data::NewVolume;
 use tepui_api::change::{Change, Planned};
 use tepui_api::error::ErrorCode;
 use tepui_api::routes::change::{ChangeOptions, ChangeRequest};
+use tepui_api::schedulers::named_volumes::group_of;
 use tepui_api::time::span;
 use tepui_api::view::OperationRow;
 use tepui_core::procedure::{Kind, Outcome, Phase, ProcedureId};
@@ -39,6 +42,60 @@ pub struct Choices<'a> {
     pub backup: Option<&'a str>,
     pub agent: Option<&'a str>,
     pub replace: Option<&'a str>,
+}
+
+/// Flags of `tepui volumes import`.
+#[derive(Clone, Debug, Args)]
+pub struct Import {
+    /// A named volume, or an app that has one volume.
+    #[arg(value_name = "VOLUME|APP")]
+    pub name: String,
+    /// A tar file, plain or compressed by gzip or zstd, or - for standard input.
+    file: PathBuf,
+    /// The agent for the new data [default: the agent of the volume].
+    #[arg(long, value_name = "AGENT")]
+    agent: Option<String>,
+    /// The volume to replace, if the app has several instances.
+    #[arg(long, value_name = "ID")]
+    replace: Option<String>,
+    #[command(flatten)]
+    steps: Steps,
+}
+
+/// Flags of `tepui volumes convert`.
+#[derive(Clone, Debug, Args)]
+pub struct Convert {
+    /// An app with at most one instance.
+    pub app: String,
+    /// The new volume, by its full name or its name in the app's group. If the app has several
+    /// volumes, repeat this with the path of each.
+    #[arg(long, value_name = "NAME[:PATH]", required = true)]
+    name: Vec<String>,
+    /// Give the new volume no size. Otherwise the agent briefly needs its size twice.
+    #[arg(long = "without_size")]
+    without_size: bool,
+    #[command(flatten)]
+    steps: Steps,
+}
+
+/// Reads `NAME` or `NAME:PATH`. A name without a slash is in the group of `owner`.
+fn new_volume(text: &str, owner: &str) -> NewVolume {
+    let (name, path) = match text.split_once(':') {
+        Some((name, path)) => (name, Some(path.to_owned())),
+        None => (text, None),
+    };
+    let volume = match name.contains('/') {
+        true => absolute(name),
+        false => format!("{}/{name}", group_of(owner)),
+    };
+    NewVolume { volume, path }
+}
+
+/// Takes the place of the client-side path, for work that release 0.3.0 cannot do.
+fn needs_upgrade(_: &mut Changer<'_, '_, '_>) -> Result<(), Failure> {
+    Err(failed(
+        "this needs release 0.4.0 on all masters, agents and schedulers: upgrade them first",
+    ))
 }
 
 /// One run of a command that starts an operation.
@@ -124,6 +181,7 @@ impl Changer<'_, '_, '_> {
         }
         let change = Change::MoveVolume {
             app: app.clone(),
+            named: false,
             volume: volume.id.clone(),
             agent: agent.agent_id.to_string(),
             id: Some(order.id.to_string()),
@@ -134,6 +192,91 @@ impl Changer<'_, '_, '_> {
         })
     }
 
+    /// Moves a named volume, and with it all that share an app with it.
+    pub fn relocate_named(&mut self, name: &str, to: &str, steps: Steps) -> Result<(), Failure> {
+        let is_meant =
+            |one: &&super::Volume| one.is_current() && (one.owner() == name || one.id == name);
+        let volume = match self.all.iter().find(is_meant) {
+            Some(volume) => volume,
+            None if self.all.iter().any(|one| one.id == name) => {
+                return Err(failed("only the current copy of a volume can be moved"));
+            }
+            None => return Err(named::unknown(name)),
+        };
+        let name = volume.owner();
+        let order = Order::new(Kind::Move, &(name, to, true), None, steps);
+        if self.joins_running(&order)? {
+            return Ok(());
+        }
+        let agent = agents::named_as_target(self.session, to)?;
+        let change = Change::MoveVolume {
+            app: name.to_owned(),
+            named: true,
+            volume: String::new(),
+            agent: agent.agent_id.to_string(),
+            id: Some(order.id.to_string()),
+            wait_seconds: Some(seconds(steps.timeout)),
+        };
+        self.operate(&change, order, needs_upgrade)
+    }
+
+    pub fn import(&mut self, name: &str, flags: &Import) -> Result<(), Failure> {
+        let steps = flags.steps;
+        let is_piped = flags.file == Path::new("-");
+        let spooled = is_piped.then(spool).transpose()?;
+        let file = spooled.as_ref().map_or(&*flags.file, |copy| copy.path());
+        check_import(file)?;
+        let arguments = (name, self.is_named, file, &flags.agent, &flags.replace);
+        let order = Order::new(Kind::Import, &arguments, Some(file), steps);
+        if self.joins_running(&order)? {
+            return Ok(());
+        }
+        let agent = (flags.agent.as_ref()).map(|name| agents::named_as_target(self.session, name));
+        let change = Change::ImportVolume {
+            app: name.to_owned(),
+            named: self.is_named,
+            volume: flags.replace.clone(),
+            file: match is_piped {
+                true => String::from("standard input"),
+                false => file.display().to_string(),
+            },
+            agent: agent.transpose()?.map(|agent| agent.agent_id.to_string()),
+            id: Some(order.id.to_string()),
+            wait_seconds: Some(seconds(steps.timeout)),
+        };
+        self.operate(&change, order, needs_upgrade)
+    }
+
+    pub fn convert(&mut self, flags: &Convert) -> Result<(), Failure> {
+        let app = absolute(flags.app.strip_prefix(named::APP).unwrap_or(&flags.app));
+        self.give_names(&app, &flags.name, flags.without_size, flags.steps)
+    }
+
+    /// Gives the data of an app or a named volume to new named volumes.
+    pub fn give_names(
+        &mut self,
+        owner: &str,
+        names: &[String],
+        without_size: bool,
+        steps: Steps,
+    ) -> Result<(), Failure> {
+        let to = Vec::from_iter(names.iter().map(|text| new_volume(text, owner)));
+        let arguments = (owner, self.is_named, &to, without_size);
+        let order = Order::new(Kind::Convert, &arguments, None, steps);
+        if self.joins_running(&order)? {
+            return Ok(());
+        }
+        let change = Change::ConvertVolume {
+            app: owner.to_owned(),
+            named: self.is_named,
+            to,
+            without_size,
+            id: Some(order.id.to_string()),
+            wait_seconds: Some(seconds(steps.timeout)),
+        };
+        self.operate(&change, order, needs_upgrade)
+    }
+
     pub fn restore(
         &mut self,
         app: &str,
@@ -141,13 +284,19 @@ impl Changer<'_, '_, '_> {
         steps: Steps,
     ) -> Result<(), Failure> {
         choices.file.map(check_archive).transpose()?;
-        let order = Order::new(Kind::Restore, &(app, choices), choices.file, steps);
+        let order = Order::new(
+            Kind::Restore,
+            &(app, self.is_named, choices),
+            choices.file,
+            steps,
+        );
         if self.joins_running(&order)? {
             return Ok(());
         }
         let agent = (choices.agent).map(|name| agents::named_as_target(self.session, name));
         let change = Change::RestoreVolume {
             app: app.to_owned(),
+            named: self.is_named,
             volume: choices.replace.map(str::to_owned),
             backup: choices.backup.map(str::to_owned),
             file: choices.file.map(|file| file.display().to_string()),
@@ -156,6 +305,7 @@ impl Changer<'_, '_, '_> {
             wait_seconds: Some(seconds(steps.timeout)),
         };
         self.operate(&change, order, |this| match choices.file {
+            _ if this.is_named => needs_upgrade(this),
             Some(file) => this.restore_file_client_side(app, file, choices, steps),
             None => this.restore_backup_client_side(app, choices, steps),
         })
@@ -181,7 +331,11 @@ impl Changer<'_, '_, '_> {
             planned => planned,
         };
         // A leftover spare may be the reason for a refusal, because it uses disk space.
-        match self.clean_up(change.name(), order.steps)? {
+        let cleanup = match self.is_named {
+            true => Cleanup::Needless,
+            false => self.clean_up(change.name(), order.steps)?,
+        };
+        match cleanup {
             Cleanup::Previewed => return Ok(()),
             Cleanup::Done => {
                 // The cleanup may have started a deployment.
@@ -346,7 +500,9 @@ impl Changer<'_, '_, '_> {
         let path = format!("/v2/operations/{id}");
         let details: Details = self.service.get(self.session, &path).ok()?;
         let backup_id = details.backup_id?;
-        let all = Backups::read(self.session, &mut self.service).ok()?;
+        let all = Backups::read(self.session, &mut self.service)
+            .ok()?
+            .merged();
         let taken_at = all.by_id(&backup_id).ok()?.taken_at;
         Some(span(self.session.now().since(taken_at)))
     }

@@ -70,10 +70,8 @@ pub fn task(framework_id: &str, known: &KnownTask, strings: &mut Interner) -> Ta
         changed_at: moment(changed_at(known)),
         resources: amounts(&info.resources),
         occupies: known.occupies,
-        has_volume: info
-            .resources
-            .iter()
-            .any(|item| item.kind.volume().is_some()),
+        has_volume: !info.mounts.is_empty()
+            || (info.resources.iter()).any(|item| item.kind.volume().is_some()),
         ports: ports(&info.resources, more.discovery.as_deref(), strings),
         labels,
         healthy: latest.and_then(|status| status.healthy),
