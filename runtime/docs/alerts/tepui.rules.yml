@@ -97,6 +97,16 @@ groups:
         annotations:
           summary: "Volume {{ $labels.path }} of {{ $labels.app }} will be full within a day"
           description: A task that exceeds the size may be killed. Raise the size, or delete files.
+      - alert: TepuiNamedVolumeFillsUp
+        expr: >-
+          predict_linear(tepui_volume_used_bytes[6h], 86400) > tepui_volume_size_bytes
+          and tepui_volume_used_bytes / tepui_volume_size_bytes > 0.5
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "Volume {{ $labels.name }} will be full within a day"
+          description: Its writers may be killed if it exceeds its size. Raise the size, or delete files.
 
   - name: tepui-traffic
     rules:

@@ -194,6 +194,26 @@ tests:
               summary: /web lacks 1 of its instances
               description: "'tepui why /web' shows the cause."
 
+  - name: a named volume grows, and so does one without a size
+    interval: 1m
+    input_series:
+      - series: tepui_volume_used_bytes{name="/shop/data"}
+        values: "500+1x120"
+      - series: tepui_volume_used_bytes{name="/shop/uploads"}
+        values: "500+1x120"
+      - series: tepui_volume_size_bytes{name="/shop/data"}
+        values: "1000x120"
+    alert_rule_test:
+      - eval_time: 100m
+        alertname: TepuiNamedVolumeFillsUp
+        exp_alerts:
+          - exp_labels:
+              name: /shop/data
+              severity: warning
+            exp_annotations:
+              summary: Volume /shop/data will be full within a day
+              description: Its writers may be killed if it exceeds its size. Raise the size, or delete files.
+
   - name: one volume grows, and another is fuller but does not
     interval: 1m
     input_series:

@@ -81,7 +81,7 @@ impl Kind {
         } else if has("cmd") || has("args") || has("container") {
             // An app with a stray key of a pod or a group stays an app, and gets a warning.
             Kind::App
-        } else if has("pods") || has("enforceRole") {
+        } else if has("pods") || has("enforceRole") || has_only_volumes(definition) {
             Kind::Group
         } else if has("containers") {
             Kind::Pod
@@ -89,6 +89,23 @@ impl Kind {
             Kind::App
         }
     }
+}
+
+/// Whether a definition has nothing but a group's named volumes. The reader of definitions has the
+/// same rule.
+fn has_only_volumes(definition: &Value) -> bool {
+    let is_of_group = |key: &String| {
+        matches!(key.as_str(), "id" | "volumes" | "dependencies") || key.starts_with("x-")
+    };
+    let is_name = |item: &Value| item.as_str().is_some_and(|text| !text.contains(':'));
+    let has_volumes = match &definition["volumes"] {
+        // An app can have a single mount instead of a list.
+        Value::Object(keys) => !keys.get("path").is_some_and(Value::is_string),
+        Value::Array(items) => !items.is_empty() && items.iter().all(is_name),
+        _ => false,
+    };
+    let mut entries = definition.as_object().into_iter().flatten();
+    has_volumes && entries.all(|(key, _)| is_of_group(key))
 }
 
 /// The type of a value, as it is written in `keys.txt`.
@@ -345,7 +362,19 @@ pub fn definition_schema(kind: Option<&str>) -> Value {
         ("pod", &["containers"]),
         ("group", &["apps", "groups", "pods", "enforceRole"]),
     ];
-    let any = || signs.into_iter().fold(reference("job"), by_keys);
+    let only_volumes = json!({
+        "required": ["id", "volumes"],
+        "propertyNames": { "pattern": "^(id|volumes|dependencies|x-.*)$" },
+        "properties": { "volumes": { "type": "object" } },
+    });
+    let any = || {
+        let mut schema = signs.into_iter().fold(reference("job"), by_keys);
+        let of_group = schema["if"]["anyOf"].as_array_mut();
+        of_group
+            .expect("the last sign is a group's")
+            .push(only_volumes);
+        schema
+    };
     json!({
         "$schema": "http://json-schema.org/draft-07/schema#",
         "title": format!("Tepui {}", kind.unwrap_or("definition")),

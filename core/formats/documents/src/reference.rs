@@ -48,6 +48,8 @@ fn wrap(key: &Key, object: Value) -> Value {
         json!([object])
     } else if key.value_type.0 == "{secret}" {
         json!({ SECRET_ALIAS: object })
+    } else if key.value_type.0 == "{group-volume}" {
+        json!({ "data": object })
     } else if key.value_type.entry().is_some() {
         json!({ "PASSWORD": object })
     } else {

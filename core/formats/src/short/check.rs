@@ -5,6 +5,7 @@ use super::amounts::pointer;
 use super::{Expanded, Kind, shown};
 use crate::marathon::{self, Mismatch, WrongType, read};
 use crate::{Hints, chronos};
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
@@ -23,7 +24,8 @@ impl Expanded {
     pub fn problems(&self, now: Wall) -> Vec<Problem> {
         let found = self.problems_with(Defaults::NEWEST, now);
         // A cluster with older defaults ignores the newer keys, so only its scheduler can tell.
-        if found.is_empty() || self.problems_with(Defaults::V0_3, now).is_empty() {
+        let is_new = self.kind == Kind::Group && read::has_only_volumes(&self.definition);
+        if found.is_empty() || (!is_new && self.problems_with(Defaults::V0_3, now).is_empty()) {
             return Vec::new();
         }
         let mut problems = Vec::new();
@@ -68,8 +70,13 @@ impl Expanded {
         let json = &self.definition;
         let mut problems = Vec::new();
         if self.kind == Kind::Group {
+            let context = read::GroupContext {
+                defaults,
+                is_complete: true,
+                existing: Some(&BTreeSet::new()),
+            };
             if let Change::Group { group, .. } =
-                read::group_change(json, &PathId::root(), Mode::Put, defaults, hints)?
+                read::group_change(json, &PathId::root(), Mode::Put, context, hints)?
             {
                 add_of_group(group, "", &mut problems);
             }

@@ -75,6 +75,25 @@ pub fn expand(kind: Kind, definition: &Value) -> Expanded {
     expanded
 }
 
+/// What is wrong with a size, and how to write it.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct InvalidSize(String);
+
+/// Reads a size, with or without a unit, as a whole number of MiB.
+///
+/// # Errors
+/// If the value is no size, or is negative.
+pub fn whole_mib(value: &Value) -> Result<u64, InvalidSize> {
+    let number = amounts::Unit::WholeMib.read(value).map_err(InvalidSize)?;
+    number.as_u64().ok_or_else(|| {
+        let value = shown(value);
+        InvalidSize(format!(
+            "{value} is out of range: write a size such as 10Gi"
+        ))
+    })
+}
+
 /// Writes a path as in a file: `/volumes(0)/size` becomes `volumes[0].size`.
 #[must_use]
 pub fn key_name(path: &str) -> String {

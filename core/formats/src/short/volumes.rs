@@ -9,8 +9,8 @@ use alloc::vec::Vec;
 use serde_json::{Value, json};
 use tepui_workload::{FileAccess, Mount};
 
-const FORMS: &str = "write {path: /data, size: 1Gi}, {path: /data, host: /srv/data}, or \
-                     {path: /etc/key, secret: shop/key}";
+const FORMS: &str = "write {path: /data, size: 1Gi}, {path: /data, volume: data}, \
+                     {path: /data, host: /srv/data}, or {path: /etc/key, secret: shop/key}";
 
 /// The most entries of `container.volumes`. The scheduler allows 100 volumes and 100 secret files.
 const ENTRIES_MAX: usize = 200;
@@ -124,7 +124,7 @@ fn entries(item: &Value, kind: Kind, earlier: &[Value]) -> Result<Vec<Value>, Mi
         (item.as_object(), sources.next(), sources.next())
     else {
         return Err(Mistake::whole(format!(
-            "needs one of size, host and secret: {FORMS}"
+            "needs one of size, volume, host and secret: {FORMS}"
         )));
     };
     // A misspelled key could make a mount writable, or a secret readable.
@@ -164,6 +164,10 @@ fn named(item: &Value, kind: Kind) -> Result<Value, Mistake> {
     } else {
         &["readOnly", "concurrent"]
     };
+    if let Some(key) = ["size", "backup"].iter().find(|key| !item[**key].is_null()) {
+        let why = format!("belongs in the group, as in `volumes: {{data: {{{key}: ..}}}}`");
+        return Err(Mistake::at(key, why));
+    }
     let is_known = |key: &str| key == "path" || key == "volume" || others.contains(&key);
     let mut all = item.as_object().into_iter().flatten();
     if let Some((key, _)) = all.find(|(key, _)| !is_known(key)) {
@@ -218,8 +222,16 @@ fn bind(text: &str) -> Result<Value, Mistake> {
     };
     // In Docker, a name creates a volume. Here it would be a directory that ends with the task.
     if !host.starts_with('/') {
-        let why = "must start with an absolute path of the host. For a persistent volume, write \
-                   {path: /data, size: 1Gi}";
+        let name = if host.contains(['.', '/', '~']) {
+            "NAME"
+        } else {
+            host
+        };
+        let why = format!(
+            "must start with an absolute path of the host. For a persistent volume, write \
+             {{path: /data, size: 1Gi}}. For a group's volume, write \
+             {{volume: {name:.64}, path: {path:.200}}}"
+        );
         return Err(Mistake::whole(why));
     }
     Ok(json!({ "containerPath": path, "hostPath": host, "mode": mode }))

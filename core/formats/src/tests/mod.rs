@@ -4,6 +4,7 @@ mod network;
 mod options;
 mod routing;
 mod short;
+mod volumes;
 
 use crate::marathon::read::{AppUpdate, Problems, app_update};
 use crate::marathon::{Error, Mismatch, WrongType};

@@ -16,7 +16,7 @@ fn app(definition: &Value) -> App {
 }
 
 /// Each mistake of a definition, as `path: message`.
-fn mistakes(kind: Kind, definition: &Value) -> String {
+pub(super) fn mistakes(kind: Kind, definition: &Value) -> String {
     let long = expand(kind, definition);
     let mut all: Vec<_> = long.errors().cloned().collect();
     if all.is_empty() {
@@ -198,7 +198,7 @@ fn a_mistake_is_named_in_the_terms_of_the_file() {
         ),
         (
             volume(json!({ "path": "/b" })),
-            "/volumes(1): needs one of size, host and secret",
+            "/volumes(1): needs one of size, volume, host and secret",
         ),
         (
             volume(json!({ "path": "/b", "host": "/b", "ro": true })),

@@ -13,7 +13,7 @@ use std::time::Duration;
 use tepui_core::resources::Role;
 use tepui_process::cli::Failure;
 use tepui_process::net::address;
-use tepui_services::{Config, PortList, Reclaim, Services};
+use tepui_services::{Config, PathId, PortList, Reclaim, Services, VolumeLimits};
 
 /// Flags of `tepui service`.
 #[derive(Clone, Debug, Args)]
@@ -84,6 +84,10 @@ pub struct Flags {
     #[arg(long, env = "TEPUI_RECLAIM_VOLUMES", default_value_t = true, num_args = 0..=1,
           default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
     reclaim_volumes: bool,
+    /// The total size that the named volumes of a group may have, such as 100Gi,/shop=1Ti. A size
+    /// without a group applies to each other top-level group [default: no limit].
+    #[arg(long, env = "TEPUI_VOLUME_LIMITS", value_name = "LIMITS", value_parser = volume_limits)]
+    volume_limits: Option<VolumeLimits>,
     /// Whether a load balancer needs the permission 'balance' to send reports. Otherwise 'view' on
     /// the whole cluster suffices.
     #[arg(long, env = "TEPUI_REQUIRE_BALANCE_PERMISSION", default_value_t = false, num_args = 0..=1,
@@ -99,6 +103,33 @@ pub struct Flags {
 
 fn role(text: &str) -> Result<Role, String> {
     Role::new(text).map_err(|error| error.to_string())
+}
+
+fn volume_limits(text: &str) -> Result<VolumeLimits, String> {
+    const ENTRIES_MAX: usize = 1_000;
+    let entries = Vec::from_iter(text.split(',').map(str::trim));
+    if entries.len() > ENTRIES_MAX {
+        return Err(format!("give at most {ENTRIES_MAX} limits"));
+    }
+    let mib =
+        |size: &str| tepui_formats::short::whole_mib(&size.into()).map_err(|why| why.to_string());
+    let mut limits = VolumeLimits::default();
+    for entry in entries {
+        let earlier = match entry.split_once('=') {
+            Some((group, size)) => {
+                let id = PathId::parse(group.trim());
+                let id = id.map_err(|_| format!("'{group}' is not a group, such as /shop"))?;
+                limits.groups.insert(id, mib(size)?)
+            }
+            None => limits.each_mib.replace(mib(entry)?),
+        };
+        if earlier.is_some() {
+            return Err(format!(
+                "'{entry}' repeats a limit: give each once, without commas in sizes"
+            ));
+        }
+    }
+    Ok(limits)
 }
 
 fn millis(duration: Duration) -> u32 {
@@ -127,6 +158,7 @@ impl Flags {
             deployments_max: self.max_running_deployments as usize,
             user: self.instance.default_user()?,
             keep_volumes: self.keep_volumes,
+            volume_limits: self.volume_limits.clone().unwrap_or_default(),
             defaults: self.instance.defaults,
             reclaim: match self.reclaim_volumes {
                 true => Reclaim::ByPermission,
@@ -212,4 +244,17 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
         usage.save(work_dir);
     }
     ended
+}
+
+#[test]
+fn limits_of_volumes_have_units_and_groups() {
+    let limits = volume_limits("1Gi, /shop = 2G,blog/old=0").unwrap();
+    assert_eq!(limits.each_mib, Some(1024));
+    assert_eq!(
+        (limits.groups["/shop"], limits.groups["/blog/old"]),
+        (2048, 0)
+    );
+    for text in ["", "1,024", "big", "/Shop=1", "/a=-1", "/a=1,a=2", "/a="] {
+        assert!(volume_limits(text).is_err(), "{text}");
+    }
 }

@@ -46,6 +46,7 @@ fn record(audit: &Audit, deletion: &Deletion) {
     let Deletion {
         key, app, cause, ..
     } = deletion;
+    let app = app.shown();
     let object = format!("volume {key} of {app} on {host}, because {cause}");
     tracing::info!("deletes the {object}");
     audit.record("tepui service", "delete_volume", object);
@@ -58,7 +59,9 @@ fn record_backup(audit: &Audit, backup: &Backup, cause: DeletionCause) {
     };
     let object = format!(
         "backup {} of {} on {}, because {because}",
-        backup.label.id, backup.app, backup.agent.hostname
+        backup.label.id,
+        backup.app.shown(),
+        backup.agent.hostname
     );
     tracing::info!("deletes the {object}");
     audit.record("tepui service", "delete_backup", object);

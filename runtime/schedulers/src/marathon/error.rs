@@ -108,6 +108,7 @@ impl From<tepui_services::Error> for Error {
         let message = error.to_string();
         match error {
             Rejected::Invalid(problems) => Error::invalid(problems),
+            Rejected::NoApp(id) if id.is_named_volume() => Error::unknown("Volume", id.shown()),
             Rejected::NoApp(_)
             | Rejected::NoAppVersion(..)
             | Rejected::NoGroup(_)

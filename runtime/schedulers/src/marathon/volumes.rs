@@ -1,4 +1,4 @@
-//! Polls the agents for how full the volumes of apps are, and whether their data is missing.
+//! Polls the agents for how full volumes are, and whether their data is missing.
 
 use super::load::agent_address;
 use crate::instance::{Instance, Leader};
@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_http::secure::Expect;
-use tepui_services::{App, PathId, Request, Services, VolumeState, VolumeView};
+use tepui_services::{Access, App, PathId, Request, Services, VolumeState, VolumeView};
 use tepui_workload::Defaults;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -63,16 +63,38 @@ pub struct Alert {
 pub struct Measurements {
     /// The status that agents reported for each volume, by persistence id.
     statuses: BTreeMap<String, Status>,
-    /// The most urgent alert of each app.
+    /// The most urgent alert of each app and named volume.
     alerts: BTreeMap<PathId, Alert>,
     /// The keys of the volume sets in which some data is missing. Each set holds the volumes of one
     /// app instance.
     missing: BTreeSet<Arc<str>>,
     /// The cluster's defaults, which decide what happens to a volume that outgrows its size.
     defaults: Defaults,
+    /// The apps that mount each named volume.
+    mounting: BTreeMap<PathId, Vec<PathId>>,
+    /// The named volumes with a writer that has `enforceVolumeSize`.
+    enforced: BTreeSet<PathId>,
 }
 
 impl Measurements {
+    /// Starts a round with what it needs from the scheduler. Runs in the scheduler's loop.
+    fn of(services: &Services) -> Measurements {
+        let mut round = Measurements {
+            defaults: services.config().defaults,
+            ..Measurements::default()
+        };
+        for view in services.named_volumes() {
+            let name = view.id.shown();
+            let mut apps = view.apps.iter().filter_map(|id| services.stored_app(id));
+            let writes = |app: &App| app.access_to(&name) > Some(Access::Read);
+            if apps.any(|app| writes(app) && is_enforced(app, round.defaults)) {
+                round.enforced.insert(view.id.clone());
+            }
+            round.mounting.insert(view.id, view.apps);
+        }
+        round
+    }
+
     /// The status of an instance's volume with this index, if its agent has reported one.
     pub fn status(&self, view: &VolumeView, index: usize) -> Option<&Status> {
         self.statuses.get(&persistence_id(view, index))
@@ -85,6 +107,32 @@ impl Measurements {
 
     pub fn alert(&self, app: &PathId) -> Option<&Alert> {
         self.alerts.get(app)
+    }
+
+    /// The alert of an app's own volumes, or the most urgent one of those that it mounts.
+    pub fn alert_for(&self, app: &App) -> Option<&Alert> {
+        let mounted = app.mounted_volumes();
+        let owners = mounted.iter().chain([&app.id]);
+        let alerts = owners.filter_map(|id| self.alert(id));
+        alerts.min_by_key(|alert| !alert.is_missing)
+    }
+
+    /// The named volumes that have an alert.
+    pub fn alerted_named_volumes(&self) -> impl Iterator<Item = &PathId> {
+        self.alerts.keys().filter(|id| id.is_named_volume())
+    }
+
+    fn alert_of_named(&self, volume: &App, host: &str, status: &Status) -> Option<Alert> {
+        if volume.is_unsized_volume() && status.missing.is_none() {
+            return None;
+        }
+        let name = format!("{} on {host}", volume.id.shown());
+        alert(
+            &name,
+            "its size",
+            status,
+            self.enforced.contains(&volume.id),
+        )
     }
 
     fn is_missing(&self, app: &PathId) -> bool {
@@ -106,8 +154,17 @@ impl Measurements {
             };
             if view.state == VolumeState::Attached && !self.is_missing(&app.id) {
                 let host = view.agent.as_ref().map_or("", |agent| &agent.hostname);
-                let name = format!("'{path}' of {} on {host}", app.id);
-                let alert = alert(&name, status, is_enforced(app, self.defaults));
+                let alert = if app.id.is_named_volume() {
+                    self.alert_of_named(app, host, status)
+                } else {
+                    let name = format!("'{path}' of {} on {host}", app.id);
+                    alert(
+                        &name,
+                        "persistent.size",
+                        status,
+                        is_enforced(app, self.defaults),
+                    )
+                };
                 self.alerts.extend(alert.map(|one| (app.id.clone(), one)));
             }
             if status.missing.is_some() && self.missing.len() < MISSING_MAX {
@@ -128,7 +185,8 @@ fn is_enforced(app: &App, defaults: Defaults) -> bool {
     !defaults.has_0_4() || containers.any(|container| container.options.enforces_volume_size)
 }
 
-fn alert(name: &str, status: &Status, is_enforced: bool) -> Option<Alert> {
+/// `setting` is what the user must raise.
+fn alert(name: &str, setting: &str, status: &Status, is_enforced: bool) -> Option<Alert> {
     if let Some(problem) = &status.missing {
         return Some(Alert {
             is_missing: true,
@@ -155,7 +213,7 @@ fn alert(name: &str, status: &Status, is_enforced: bool) -> Option<Alert> {
         is_missing: false,
         text: format!(
             "Volume {name} is {percent}% full ({used} of {size} MiB). {consequence}: raise \
-             persistent.size, or delete files."
+             {setting}, or delete files."
         ),
     })
 }
@@ -177,17 +235,21 @@ impl Monitor {
                 let before = Arc::clone(&publish.borrow());
                 let read = if instance.leads() {
                     instance
-                        .read(|services, _| (services.volumes(), services.config().defaults))
+                        .read(|services, _| (services.volumes(), Measurements::of(services)))
                         .await
                 } else {
                     Ok(Default::default())
                 };
                 let mut is_idle = read.as_ref().is_ok_and(|(views, _)| views.is_empty());
-                let (views, defaults) = read.unwrap_or_default();
-                let now = Arc::new(measure(views, defaults, &before).await);
+                let (views, round) = read.unwrap_or_default();
+                let now = Arc::new(measure(views, round, &before).await);
                 publish.send_replace(Arc::clone(&now));
-                for app in before.alerts.keys() {
-                    if before.is_missing(app) && !now.is_missing(app) {
+                for owner in before.alerts.keys() {
+                    if !before.is_missing(owner) || now.is_missing(owner) {
+                        continue;
+                    }
+                    let mounting = now.mounting.get(owner);
+                    for app in mounting.map_or(std::slice::from_ref(owner), Vec::as_slice) {
                         // Reset the backoff, since failed launches may have delayed the next one by
                         // minutes. The request fails harmlessly if the app was destroyed or
                         // leadership changed.
@@ -225,13 +287,9 @@ type Answer = BTreeMap<String, Status>;
 
 async fn measure(
     views: Vec<VolumeView>,
-    defaults: Defaults,
+    mut measurements: Measurements,
     before: &Measurements,
 ) -> Measurements {
-    let mut measurements = Measurements {
-        defaults,
-        ..Measurements::default()
-    };
     let mut agents: BTreeMap<String, Vec<VolumeView>> = BTreeMap::new();
     for view in views {
         if let Some(agent) = &view.agent {
@@ -272,6 +330,28 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_named_volume_without_a_size_is_never_full_but_can_be_missing() {
+        let app = serde_json::json!({
+            "id": "/db", "cmd": "x", "volumes": { "path": "data", "size": 1 },
+        });
+        let mut volume = tepui_formats::apps(&app).unwrap().remove(0);
+        volume.id = PathId::of_volume_name("/shop/data").unwrap();
+        let mut status = Status {
+            size_bytes: 1 << 20,
+            used_bytes: Some(1 << 30),
+            ..Status::default()
+        };
+        let round = Measurements::default();
+        assert_eq!(round.alert_of_named(&volume, "h1", &status), None);
+        status.missing = Some("no disk".into());
+        let text = round.alert_of_named(&volume, "h1", &status).unwrap().text;
+        assert!(
+            text.contains("volume /shop/data on h1 is missing"),
+            "{text}"
+        );
+    }
+
+    #[test]
     fn only_a_volume_that_is_known_to_be_nearly_full_has_an_alert() {
         let text = |used_bytes, size_bytes| {
             let status = Status {
@@ -279,7 +359,7 @@ mod tests {
                 used_bytes,
                 ..Status::default()
             };
-            alert("'data'", &status, true).map(|alert| alert.text)
+            alert("'data'", "its size", &status, true).map(|alert| alert.text)
         };
         let full = text(Some(18 << 20), 20 << 20).unwrap();
         assert!(full.starts_with("Volume 'data' is 90% full (18 of 20 MiB)"));

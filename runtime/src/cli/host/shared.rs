@@ -33,6 +33,7 @@ const ALSO_SHARED: &[(Role, &str)] = &[
     (Role::Service, "mesos_role"),
     (Role::Service, "keep_volumes"),
     (Role::Service, "publishable_ports"),
+    (Role::Service, "volume_limits"),
 ];
 
 /// The master's flag through which it publishes the result of [`describe`].

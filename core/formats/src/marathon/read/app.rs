@@ -37,6 +37,7 @@ pub fn apply(json: &Field<'_>, app: &mut App, context: ReadContext<'_>) {
 
 fn apply_long_form(json: &Field<'_>, app: &mut App, context: ReadContext<'_>) {
     let was_resident = app.is_resident();
+    let had_mounts = app.has_mounts();
     let options = app.container.as_ref().map(|own| own.options.clone());
     let had_identity = app.naming.has_identity;
     command(json, app);
@@ -77,6 +78,10 @@ fn apply_long_form(json: &Field<'_>, app: &mut App, context: ReadContext<'_>) {
     network::complete_cluster_ports(json, app);
     if (app.is_resident() && !was_resident) || (app.naming.has_identity && !had_identity) {
         app.upgrade = default_upgrade(app);
+        app.unreachable = UnreachableStrategy::Disabled;
+    }
+    // The upgrade strategy stays, because the scheduler stops the only writer first in any case.
+    if app.has_mounts() && !had_mounts {
         app.unreachable = UnreachableStrategy::Disabled;
     }
     policies(json, app);

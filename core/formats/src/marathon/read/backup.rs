@@ -44,15 +44,21 @@ pub fn apply(json: &Field<'_>, app: &mut App) {
 }
 
 fn policy(json: &Field<'_>) -> Option<BackupPolicy> {
+    policy_with(json, &[])
+}
+
+/// Reads the setting, which may have further keys that the caller reads.
+pub fn policy_with(json: &Field<'_>, others: &[&str]) -> Option<BackupPolicy> {
     if json.is_empty() || *json.value() == false || *json.value() == "none" {
         return None;
     }
     if json.value().is_string() {
         return period(json).map(BackupPolicy::every);
     }
+    let known = [&KEYS[..], others].concat();
     for (key, field) in json.entries() {
-        if !KEYS.contains(&key) {
-            field.invalid(format!("is unknown: use {}", KEYS.join(", ")));
+        if !known.contains(&key) {
+            field.invalid(format!("is unknown: use {}", known.join(", ")));
         }
     }
     let timeout = json.at("timeoutSeconds").seconds();

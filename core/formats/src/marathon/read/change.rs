@@ -1,7 +1,7 @@
 //! Reads the bodies of requests as changes for the scheduler.
 
 use super::app::{self, ReadContext};
-use super::{Field, Problems, pod};
+use super::{Field, GroupContext, Problems, pod, volumes};
 use crate::Hints;
 use crate::marathon::{Error, Mismatch};
 use alloc::collections::BTreeSet;
@@ -23,8 +23,14 @@ pub fn definition(json: &Value, defaults: Defaults) -> Result<(Change, Hints), E
     if ["apps", "groups", "pods"]
         .iter()
         .any(|key| json.get(key).is_some())
+        || volumes::has_only_volumes(json)
     {
-        let change = group_change(json, &PathId::root(), mode, defaults, &mut hints)?;
+        let context = GroupContext {
+            defaults,
+            is_complete: true,
+            existing: None,
+        };
+        let change = group_change(json, &PathId::root(), mode, context, &mut hints)?;
         return Ok((change, hints));
     }
     let app = if json.get("containers").is_some() {
@@ -90,10 +96,10 @@ pub fn group_change(
     body: &Value,
     path: &PathId,
     mode: Mode,
-    defaults: Defaults,
+    context: GroupContext<'_>,
     hints: &mut Hints,
 ) -> Result<Change, Error> {
-    let problems = Problems::with(defaults);
+    let problems = Problems::with(context.defaults);
     let json = problems.root(body).required();
     json.object();
     // Use the id in the body for a `POST`, whose URL names the parent group. Also use it for `PUT
@@ -104,7 +110,7 @@ pub fn group_change(
     } else {
         path.clone()
     };
-    let has_members = ["apps", "groups", "pods"]
+    let has_members = ["apps", "groups", "pods", "volumes"]
         .iter()
         .any(|key| !json.at(key).is_missing());
     if let Some(factor) = json.at("scaleBy").ratio(1e6) {
@@ -123,7 +129,8 @@ pub fn group_change(
     }
     let mut listed = BTreeSet::new();
     list_ids(&json, &id, &mut listed);
-    let group = group(&json, id, &listed);
+    let mut group = group(&json, id, &listed);
+    volumes::apply(&json, &mut group, context);
     problems.move_hints(hints);
     problems.or(Change::Group { group, mode })
 }

@@ -36,6 +36,16 @@ pub fn read(json: &Field<'_>) -> Container {
         let text = |key| item.at(key).required().string();
         text("key").zip(text("value"))
     };
+    let mut volumes = Vec::new();
+    let mut mounts = Vec::new();
+    for item in json.at("volumes").objects() {
+        match crate::mounts::read(item.value()) {
+            Ok(Some(mount)) => mounts.push(mount),
+            Ok(None) if item.at("secret").is_missing() => volumes.extend(volume(&item)),
+            Ok(None) => {}
+            Err(why) => item.invalid(why),
+        }
+    }
     Container {
         kind: json.at("type").choice(&kinds).unwrap_or(default),
         image,
@@ -46,15 +56,10 @@ pub fn read(json: &Field<'_>) -> Container {
             .objects()
             .filter_map(parameter)
             .collect(),
-        volumes: json
-            .at("volumes")
-            .objects()
-            .filter(|item| item.at("secret").is_missing())
-            .filter_map(|item| volume(&item))
-            .collect(),
+        volumes,
         // These have keys of their own, beside `container`.
         options: ContainerOptions::default(),
-        mounts: Vec::new(),
+        mounts,
     }
 }
 

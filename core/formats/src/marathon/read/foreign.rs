@@ -34,7 +34,9 @@ pub fn lenient(definition: &Value) -> Lenient {
     Lenient {
         app,
         problems: problems.into_described(),
-        has_external_volumes: volumes.any(|volume| volume["external"].is_object()),
+        has_external_volumes: volumes.any(|volume| {
+            volume["external"].is_object() && matches!(crate::mounts::read(volume), Ok(None))
+        }),
     }
 }
 

@@ -17,6 +17,7 @@ mod options;
 mod pod;
 mod routing;
 mod update;
+mod volumes;
 
 pub(crate) use adaptive::{AUTOSCALE_LABEL, ROLLOUT_LABEL};
 pub(crate) use app::EVERY_AGENT_LABEL;
@@ -32,6 +33,8 @@ pub(crate) use network::INTERNAL_LABEL;
 pub(crate) use routing::apply as apply_routing;
 pub(crate) use routing::{ALL_GROUPS, ALLOW_FROM_LABEL, PUBLISH_LABEL, TIMEOUTS_LABEL};
 pub use update::{AppPatch, AppUpdate, app_update};
+pub use volumes::GroupContext;
+pub(crate) use volumes::has_only_volumes;
 
 use alloc::format;
 use alloc::vec::Vec;

@@ -3,7 +3,7 @@
 use super::{Field, adaptive, app, checks, container, network, routing, unsupported};
 use crate::short;
 use alloc::boxed::Box;
-use alloc::string::ToString;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use tepui_services::{
     App, HealthCheck, PathId, Pod, PodContainer, PodMount, PodVolume, PodVolumeSource,
@@ -13,6 +13,9 @@ use tepui_workload::{
     Constraint, Container, ContainerKind, Network, Port, Protocol, TaskAmounts, Volume,
     VolumeSource,
 };
+
+const NO_NAMED_VOLUMES: &str =
+    "a pod cannot mount a named volume: use apps, or a persistent volume of the pod";
 
 pub fn read(json: &Field<'_>, id: PathId) -> App {
     let long = short::expand(short::Kind::Pod, json.value());
@@ -85,6 +88,10 @@ fn member(json: &Field<'_>, app: &mut App) -> PodContainer {
         own.pull_config = login
             .object()
             .and_then(|one| one.at("secret").required().string());
+    }
+    let mut mounts = json.value()["volumes"].as_array().into_iter().flatten();
+    if json.defaults().has_0_4() && mounts.any(|one| one["volume"].is_string()) {
+        json.at("volumes").invalid(NO_NAMED_VOLUMES);
     }
     own.user = json.at("user").string();
     (own.env, own.secret_variables) = app::variables(&json.at("environment"));
@@ -164,6 +171,18 @@ fn endpoint(json: &Field<'_>, network: &Network) -> Port {
 
 /// Reads a volume of a pod. If it is a persistent volume, also adds it to `app`.
 fn volume(json: &Field<'_>, app: &mut App) -> PodVolume {
+    let given = json.value();
+    // Release 0.3.0 ignored the key `volume` beside a name.
+    let may_refuse = json.defaults().has_0_4() || given["name"].is_null();
+    if !matches!(crate::mounts::read(given), Ok(None))
+        || (given["volume"].is_string() && may_refuse)
+    {
+        json.invalid(NO_NAMED_VOLUMES);
+        return PodVolume {
+            name: String::new(),
+            source: PodVolumeSource::Ephemeral,
+        };
+    }
     let name = json.at("name").required().string().unwrap_or_default();
     unsupported(&json.at("external"), "mount it on the agents, and use host");
     let host = json.at("host").string();

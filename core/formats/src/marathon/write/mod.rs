@@ -11,5 +11,7 @@ pub(crate) mod naming;
 mod object;
 pub mod pod;
 pub(crate) mod routing;
+mod volumes;
 
 pub use object::{Number, Object, Timestamp, array, object};
+pub use volumes::group_volumes;

@@ -91,12 +91,17 @@ pub async fn list(call: &Call, group: &str, key: &'static str) -> Answer {
     });
     let (mut context, mut apps, root, warnings, routing) = read.await??;
     let measured = call.api.volumes.latest();
+    let mut alerted = Vec::new();
+    if warns {
+        let all = measured.alerted_named_volumes();
+        alerted.extend(all.filter(|id| sees(&call.caller, id)).cloned());
+    }
     let silent = SilentAgents::of(&call.query);
     aside(context.size(&apps), move || {
         context.add_alerts(&measured, &apps);
         let mut report = AppsReport::default();
         if status.is_some() {
-            report = alerts::report(&measured, &apps, warnings, routing);
+            report = alerts::report(&measured, &apps, &alerted, warnings, routing);
         }
         apps.iter_mut().for_each(|view| silent.mark(view));
         if let Some(root) = root {

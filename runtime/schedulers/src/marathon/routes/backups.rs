@@ -1,6 +1,7 @@
 //! `/v2/backups`: the backups of volumes. Marathon has no such path.
 
 use super::call::{Answer, Call, aside, existing, json};
+use super::named::volume_id;
 use super::rights::sees;
 use crate::marathon::error::Error;
 use crate::marathon::write;
@@ -10,7 +11,7 @@ use std::sync::Arc;
 use tepui_api::schedulers::Report;
 use tepui_core::access::Action;
 use tepui_formats::marathon::read::Problems;
-use tepui_services::{BackupRequest, Request};
+use tepui_services::{BackupRequest, PathId, Request};
 
 pub async fn list(call: &Call) -> Answer {
     let all = call.read(|all, _| (all.backups(), all.backup_statuses()));
@@ -19,12 +20,21 @@ pub async fn list(call: &Call) -> Answer {
     statuses.retain(|status| sees(&call.caller, &status.app));
     aside((backups.len() + statuses.len()) * 400, move || {
         json(write::object(|json| {
-            json.objects("backups", &backups, |json, one| {
-                write::backup::view(one).write(json);
-            });
-            json.objects("volumes", &statuses, |json, one| {
-                write::backup::status(one).write(json);
-            });
+            // A client of release 0.3.0 would take a named volume's backups for an app's.
+            for (is_named, backups_key, volumes_key) in [
+                (false, "backups", "volumes"),
+                (true, "namedBackups", "namedVolumes"),
+            ] {
+                let is_listed = |owner: &PathId| owner.is_named_volume() == is_named;
+                let own = backups.iter().filter(|one| is_listed(&one.backup.app));
+                json.objects(backups_key, own, |json, one| {
+                    write::backup::view(one).write(json);
+                });
+                let own = statuses.iter().filter(|one| is_listed(&one.app));
+                json.objects(volumes_key, own, |json, one| {
+                    write::backup::status(one).write(json);
+                });
+            }
         }))
     })
     .await
@@ -32,12 +42,21 @@ pub async fn list(call: &Call) -> Answer {
 
 pub async fn make(call: &Call) -> Answer {
     call.refuse_dry_run()?;
-    let app = call.body(|body| {
+    let owner = call.body(|body| {
         let problems = Problems::default();
-        let app = problems.root(body).at("appId").required().string();
-        problems.or(app.unwrap_or_default())
+        let root = problems.root(body);
+        let is_named = !root.at("volume").is_missing();
+        if is_named && !root.at("appId").is_missing() {
+            root.at("volume").invalid("cannot be used with appId");
+        }
+        let field = root.at(if is_named { "volume" } else { "appId" });
+        let name = field.required().string().unwrap_or_default();
+        problems.or((name, is_named))
     });
-    let id = existing("App", &app.await?)?;
+    let id = match owner.await? {
+        (name, true) => volume_id(&name)?,
+        (app, false) => existing("App", &app)?,
+    };
     call.require(Action::UpdateApps, &id)?;
     call.require_release_0_3()?;
     call.ask(Request::Backups(BackupRequest::Make(id))).await?;
@@ -54,7 +73,7 @@ pub async fn wipe(call: &Call, id: &str) -> Answer {
     };
     call.require(Action::ManageData, &backup.app)?;
     call.caller
-        .specify(&format!("backup {id} of {}", backup.app));
+        .specify(&format!("backup {id} of {}", backup.app.shown()));
     let request = BackupRequest::Wipe(Arc::clone(&backup.label.id));
     call.ask(Request::Backups(request)).await?;
     Ok(json(b"{}".to_vec()))

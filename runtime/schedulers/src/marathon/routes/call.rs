@@ -156,6 +156,7 @@ impl Call {
             change,
             force,
             dry_run,
+            start_empty: self.start_empty()?,
             guard: self.guard().await?,
         };
         let changed = self.submit(request).await;
@@ -235,6 +236,7 @@ impl Call {
             change,
             force,
             dry_run: true,
+            start_empty: self.start_empty()?,
             guard: None,
         };
         let changed = self.submit(preview).await?;
@@ -314,6 +316,7 @@ impl Call {
                     unchanged: changed.is_unchanged,
                     ..ChangeReport::default()
                 };
+                write::data::add(&mut report, changed);
                 if is_dry_run && self.defaults().has_0_4() {
                     report.defaults = Some(self.defaults().to_string());
                 }
@@ -351,7 +354,10 @@ fn refuse_if_older(has_older_nodes: bool) -> Result<(), Error> {
 
 /// Parses the id of an app or group that must exist. An invalid id is reported as not found.
 pub fn existing(kind: &str, id: &str) -> Result<PathId, Error> {
-    PathId::parse(id).map_err(|_| Error::unknown(kind, tepui_http::excerpt(id)))
+    match PathId::parse(id) {
+        Ok(id) if !id.is_named_volume() => Ok(id),
+        _ => Err(Error::unknown(kind, tepui_http::excerpt(id))),
+    }
 }
 
 /// Parses the id of an app or group that need not exist yet. An invalid id is reported as a

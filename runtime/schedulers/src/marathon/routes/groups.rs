@@ -9,7 +9,7 @@ use axum::response::IntoResponse;
 use tepui_core::access::Action;
 use tepui_core::wire;
 use tepui_formats::marathon::read;
-use tepui_services::{Change, Definition, Mode, PathId, Version};
+use tepui_services::{Change, Definition, GroupUpdate, Mode, PathId, Version};
 
 pub async fn show(call: &Call, id: &str) -> Answer {
     let id = existing("Group", id)?;
@@ -45,11 +45,22 @@ pub async fn change(call: &Call, id: &str, mode: Mode) -> Answer {
     let path = valid(id)?;
     let hints = call.hints.clone();
     let defaults = call.defaults();
+    let is_complete = mode != Mode::Update && !call.query.flag("partialUpdate", true)?;
+    let volumes = call.read(|services, _| services.named_volumes()).await?;
     let change = call
         .body(move |body| {
-            hints.collect(|hints| read::group_change(body, &path, mode, defaults, hints))
+            let existing = volumes.into_iter().map(|view| view.id).collect();
+            let context = read::GroupContext {
+                defaults,
+                is_complete,
+                existing: Some(&existing),
+            };
+            hints.collect(|hints| read::group_change(body, &path, mode, context, hints))
         })
         .await?;
+    if matches!(&change, Change::Group { group, .. } if defines_volumes(group)) {
+        call.require_named_volumes()?;
+    }
     if let Change::Group { group, .. } = &change
         && call.api.instance.status().has_nodes_before(wire::OF_0_2)
         && (group.groups.iter().flatten().chain([group])).any(|one| one.enforce_role == Some(true))
@@ -64,6 +75,11 @@ pub async fn change(call: &Call, id: &str, mode: Mode) -> Answer {
         _ => None,
     };
     call.deployed(&call.change(change).await?, created, None)
+}
+
+fn defines_volumes(group: &GroupUpdate) -> bool {
+    let has_own = group.volumes.as_ref().is_some_and(|all| !all.is_empty());
+    has_own || group.groups.iter().flatten().any(defines_volumes)
 }
 
 pub async fn delete(call: &Call, id: &str) -> Answer {

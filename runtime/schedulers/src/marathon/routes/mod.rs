@@ -13,6 +13,7 @@ mod groups;
 mod hosts;
 mod instance;
 mod metrics;
+mod named;
 mod network;
 mod operations;
 mod pending;
@@ -165,7 +166,7 @@ async fn on_leader(State(api): State<Arc<Api>>, head: Parts, body: Bytes) -> Ans
         ("POST", Route::Attach) => volumes::attach(call).await,
         ("DELETE", Route::Volume(id)) => volumes::wipe(call, id).await,
         ("POST", Route::SetAside(id)) => volumes::set_aside(call, id).await,
-        ("GET", Route::Usage(id)) => usage::of_app(call, id).await,
+        ("GET", Route::Usage(id)) => usage::show(call, id).await,
         ("GET", Route::UsageHistory) => usage::page(call),
         ("GET", Route::Backups) => backups::list(call).await,
         ("POST", Route::Backups) => backups::make(call).await,

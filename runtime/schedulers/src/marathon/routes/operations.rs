@@ -175,6 +175,7 @@ impl Body {
         }
         let owner = self.owner(call)?;
         if self.kind == "convert" {
+            call.require_named_volumes()?;
             return Ok(VolumeWork::Convert {
                 from: owner,
                 to: self.new_volumes()?,

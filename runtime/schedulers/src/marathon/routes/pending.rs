@@ -7,7 +7,9 @@
 
 use super::rights::Guard;
 use crate::hints::Hints;
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use tepui_core::access::Rights;
 use tepui_core::time::Now;
 use tepui_formats::marathon::read::AppUpdate;
 use tepui_services::{AppChange, Change, Error, Mode, PathId, Request, Services};
@@ -59,6 +61,8 @@ pub struct PendingRequest {
     pub change: PendingChange,
     pub force: bool,
     pub dry_run: bool,
+    /// The named volumes and apps that may start empty although the change leaves data behind.
+    pub start_empty: BTreeSet<PathId>,
     /// Checks the caller's permissions for the change. `None` if permissions are not checked.
     pub guard: Option<Guard>,
 }
@@ -70,24 +74,37 @@ impl PendingRequest {
             change,
             force,
             dry_run,
+            start_empty,
             guard,
         } = self;
         let change = change.resolve(services, hints);
-        let Some(guard) = guard else {
-            return Ok(Request::Change {
+        if let Some(guard) = &guard {
+            for affected in services.affected(&change, force, now)? {
+                guard.check(&affected).map_err(Error::Forbidden)?;
+            }
+        }
+        let rights = guard.as_ref().map(Guard::rights);
+        if !start_empty.is_empty() {
+            return Ok(Request::StartingEmpty {
                 change,
                 force,
                 dry_run,
+                rights: rights.unwrap_or_else(|| Arc::new(Rights::all())),
+                volumes: start_empty,
             });
-        };
-        for affected in services.affected(&change, force, now)? {
-            guard.check(&affected).map_err(Error::Forbidden)?;
         }
-        Ok(Request::Guarded {
-            change,
-            force,
-            dry_run,
-            rights: guard.rights(),
+        Ok(match rights {
+            Some(rights) => Request::Guarded {
+                change,
+                force,
+                dry_run,
+                rights,
+            },
+            None => Request::Change {
+                change,
+                force,
+                dry_run,
+            },
         })
     }
 }

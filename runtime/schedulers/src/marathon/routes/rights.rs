@@ -5,6 +5,7 @@ use super::call::Call;
 use super::hosts::Hosts;
 use super::pending::PendingChange;
 use crate::marathon::error::Error;
+use crate::marathon::guarded_name;
 use crate::marathon::request::Route;
 use crate::rights::may_launch;
 use axum::http::request::Parts;
@@ -170,9 +171,9 @@ fn forbidden(why: String) -> Error {
     Error::new(StatusCode::FORBIDDEN, why)
 }
 
-/// Whether the caller may see this app.
+/// Whether the caller may see this app or named volume.
 pub fn sees(caller: &Caller, id: &PathId) -> bool {
-    caller.may(Action::ViewApps, &Object::app(id.as_str()))
+    caller.may(Action::ViewApps, &Object::app(&guarded_name(id)))
 }
 
 /// Refuses a request that affects the app `id`, which the caller may not see. Only the audit log
@@ -209,6 +210,7 @@ fn prune(caller: &Caller, group: &mut Group) -> bool {
     if caller.may(Action::ViewApps, &Object::app(&all_in(&group.id))) {
         return true;
     }
+    group.volumes.clear();
     group.apps.retain(|one| sees(caller, &one.app.id));
     group.groups.retain_mut(|one| prune(caller, one));
     !(group.apps.is_empty() && group.groups.is_empty())
@@ -225,7 +227,7 @@ impl Call {
     }
 
     pub fn require(&self, action: Action, id: &PathId) -> Result<(), Error> {
-        let decided = self.caller.decide(action, &Object::app(id.as_str()));
+        let decided = self.caller.decide(action, &Object::app(&guarded_name(id)));
         decided.map_err(|refusal| forbidden(refusal.message))
     }
 
@@ -390,10 +392,12 @@ impl Guard {
     }
 
     fn check_data(&self, id: &PathId, effect: &str) -> Result<(), String> {
-        let object = Object::app(id.as_str());
+        let name = guarded_name(id);
+        let object = Object::app(&name);
         if self.caller.may(Action::ManageData, &object) {
             return Ok(());
         }
+        let id = id.shown();
         let what = format!(
             "make this change, because it would {effect} of {id}: that needs the verb 'run' there"
         );

@@ -1,6 +1,7 @@
-//! `/v2/usage`: what apps use. Marathon has no such path.
+//! `/v2/usage`: what apps and named volumes use. Marathon has no such path.
 
 use super::call::{Answer, Call, existing, json};
+use super::named::volume_id;
 use crate::marathon::error::Error;
 use crate::marathon::usage::RequestCounts;
 use axum::http::header;
@@ -14,7 +15,28 @@ use tepui_usage_history::{MARKS_MAX, Mark, Range};
 /// The longest id of an app or a task in a load balancer's report.
 const ID_BYTES_MAX: usize = 255;
 
-pub async fn of_app(call: &Call, id: &str) -> Answer {
+pub async fn show(call: &Call, id: &str) -> Answer {
+    if call.query.flag("volume", false)? {
+        of_volume(call, id).await
+    } else {
+        of_app(call, id).await
+    }
+}
+
+async fn of_volume(call: &Call, name: &str) -> Answer {
+    let id = volume_id(name)?;
+    call.require(Action::ViewApps, &id)?;
+    let range = call.query.text("range").map(read_range).transpose()?;
+    let all = call.read(|services, _| services.named_volumes()).await?;
+    if !all.iter().any(|view| view.id == id) {
+        return Err(Error::unknown("Volume", id.shown()));
+    }
+    let usage = call.api.settings.usage.of_volume(&id, range);
+    let body = serde_json::to_vec(&usage).expect("plain data can be encoded");
+    Ok(json(body))
+}
+
+async fn of_app(call: &Call, id: &str) -> Answer {
     let id = existing("App", id)?;
     call.require(Action::ViewApps, &id)?;
     let range = call.query.text("range").map(read_range).transpose()?;

@@ -1,48 +1,126 @@
-//! `/v2/volumes`: the persistent volumes of apps, including detached volumes that the scheduler
-//! retains, such as those of destroyed apps. Marathon has no such path.
+//! `/v2/volumes`: named volumes, and the persistent volumes of apps, including detached ones that
+//! the scheduler retains. Marathon has no such path.
 
 use super::call::{Answer, Call, aside, existing, json};
+use super::named::Meant;
 use super::rights::sees;
 use crate::marathon::error::Error;
 use crate::marathon::volumes::{Measurements, Status};
 use crate::marathon::write;
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tepui_api::schedulers::Report;
+use tepui_api::schedulers::named::NamedDetails;
 use tepui_api::schedulers::storage::{Listed, Mounted, Volume};
 use tepui_core::access::Action;
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::resources::Role;
+use tepui_core::time::Now;
 use tepui_formats::marathon::read::Problems;
-use tepui_services::{Change, Reclaim, Reply, Request, Retention, VolumeState, VolumeView};
+use tepui_process::access::Caller;
+use tepui_services::{
+    Change, GroupVolume, NamedVolumeView, Reclaim, Reply, Request, Retention, Services,
+    VolumeState, VolumeView,
+};
+
+/// The id in a path that stands for the named volume in the parameter `name`. No key looks like it.
+const BY_NAME: &str = "named";
+
+/// For how many named volumes one response has `why`, which may examine every agent.
+const EXPLAINED_MAX: usize = 50;
+
+/// A named volume that is defined or unused.
+struct Current {
+    view: NamedVolumeView,
+    details: NamedDetails,
+}
+
+fn read_named(services: &Services, now: Now, caller: &Caller) -> Vec<Current> {
+    let mut all = Vec::new();
+    let mut unplaced = 0;
+    for view in services.named_volumes() {
+        if !sees(caller, &view.id) {
+            continue;
+        }
+        let mut details = write::volume::details(services, &view);
+        if view.key.is_none() {
+            unplaced += 1;
+        }
+        if view.key.is_some() || unplaced <= EXPLAINED_MAX {
+            details.why = services.why(now, &view.id);
+        }
+        all.push(Current { view, details });
+    }
+    all
+}
+
+/// Adds the details to each volume's current copy, and a row for each volume without an agent.
+fn complete(rows: &mut Vec<Volume>, all: Vec<Current>) {
+    let mut by_key = BTreeMap::new();
+    for Current { view, details } in all {
+        match view.key.clone() {
+            Some(key) => drop(by_key.insert(key, Current { view, details })),
+            None => rows.push(Volume {
+                state: "unplaced".into(),
+                name: Some(view.id.shown()),
+                named: Some(details),
+                ..Volume::default()
+            }),
+        }
+    }
+    for row in rows.iter_mut() {
+        let Some(Current { view, mut details }) = by_key.remove(&*row.id) else {
+            continue;
+        };
+        if view.definition.is_none() {
+            row.state = "unused".into();
+            details.size_mib = row.named.as_ref().and_then(|last| last.size_mib);
+        }
+        row.named = Some(details);
+    }
+    rows.sort_by_cached_key(|row| {
+        let is_current = row.named.as_ref().is_some_and(|own| own.current);
+        (row.name.clone(), !is_current)
+    });
+}
 
 pub async fn list(call: &Call) -> Answer {
-    let all = call.read(|all, _| (all.volumes(), all.strays(), all.pending_deletions()));
-    let (mut views, mut strays, mut deletions) = all.await?;
+    let caller = call.caller.clone();
+    let all = call.read(move |all, now| {
+        let named = read_named(all, now, &caller);
+        (all.volumes(), all.strays(), all.pending_deletions(), named)
+    });
+    let (mut views, mut strays, mut deletions, named) = all.await?;
     views.retain(|view| sees(&call.caller, &view.definition.app.id));
     strays.retain(|view| sees(&call.caller, &view.app));
     deletions.retain(|deletion| sees(&call.caller, &deletion.app));
     let config = call.api.settings.config.clone();
     let measured = call.api.volumes.latest();
-    aside((views.len() + strays.len()) * 500, move || {
-        let recorded = views
-            .iter()
-            .map(|view| volume(view, &config.role, &measured));
-        let listed = Listed {
-            keep_seconds: config.keep_volumes.as_secs(),
-            reclaims_early: Some(config.reclaim != Reclaim::Never),
-            keeps_replaced: true,
-            volumes: recorded
-                .chain(strays.iter().map(write::volume::stray))
-                .collect(),
-            deleting: deletions
+    aside(
+        (views.len() + strays.len() + named.len()) * 500,
+        move || {
+            let recorded = views
                 .iter()
-                .map(|one| write::volume::deletion(one))
-                .collect(),
-        };
-        json(listed.to_json())
-    })
+                .map(|view| volume(view, &config.role, &measured));
+            let rows = recorded.chain(strays.iter().map(write::volume::stray));
+            let (mut named_volumes, volumes) = rows.partition(|row| row.name.is_some());
+            complete(&mut named_volumes, named);
+            let pending = deletions.iter().map(|one| write::volume::deletion(one));
+            let (named_deleting, deleting) = pending.partition(|one| one.volume.is_some());
+            let listed = Listed {
+                keep_seconds: config.keep_volumes.as_secs(),
+                reclaims_early: Some(config.reclaim != Reclaim::Never),
+                keeps_replaced: true,
+                volumes,
+                deleting,
+                named_volumes,
+                named_deleting,
+            };
+            json(listed.to_json())
+        },
+    )
     .await
 }
 
@@ -79,7 +157,7 @@ fn volume(view: &VolumeView, role: &Role, measured: &Measurements) -> Volume {
     }
     Volume {
         id: view.key.to_string(),
-        app_id: app.id.to_string(),
+        app_id: write::volume::app_id(&app.id),
         number: view.number.filter(|_| app.naming.has_identity),
         state: state.into(),
         agent_id: view.agent_id.to_string(),
@@ -90,6 +168,11 @@ fn volume(view: &VolumeView, role: &Role, measured: &Measurements) -> Volume {
         kept_since: view.kept.map(|(since, _)| since.into()),
         kept_until: until,
         paths,
+        name: write::volume::name(&app.id),
+        named: app.id.is_named_volume().then(|| NamedDetails {
+            size_mib: GroupVolume::of(app).size_mib,
+            ..NamedDetails::default()
+        }),
     }
 }
 
@@ -113,31 +196,53 @@ pub async fn create(call: &Call) -> Answer {
     Ok((StatusCode::CREATED, body).into_response())
 }
 
-pub async fn attach(call: &Call) -> Answer {
-    let change = call.body(|body| {
-        let problems = Problems::default();
-        let root = problems.root(body);
-        let [volumes, replace] = [root.at("volumes").required(), root.at("replace")]
-            .map(|list| list.strings().into_iter().map(Arc::from).collect());
-        problems.or(Change::Attach { volumes, replace })
-    });
-    call.require_release_0_2()?;
-    call.deploy(change.await?).await
+/// Replaces a named volume's name in a list of keys. One request concerns one app or volume.
+async fn keys(call: &Call, given: Vec<String>, meant: Meant) -> Result<BTreeSet<Arc<str>>, Error> {
+    match &given[..] {
+        [name] if name.starts_with('/') => Ok([call.key_of(name, meant).await?].into()),
+        _ => Ok(given.into_iter().map(Arc::from).collect()),
+    }
 }
 
-pub async fn wipe(call: &Call, key: &str) -> Answer {
+pub async fn attach(call: &Call) -> Answer {
+    let lists = call.body(|body| {
+        let problems = Problems::default();
+        let root = problems.root(body);
+        let lists = [root.at("volumes").required(), root.at("replace")];
+        problems.or(lists.map(|list| list.strings()))
+    });
+    call.require_release_0_2()?;
+    let [volumes, replace] = lists.await?;
+    let volumes = keys(call, volumes, Meant::Unattached).await?;
+    let replace = keys(call, replace, Meant::Current).await?;
+    call.deploy(Change::Attach { volumes, replace }).await
+}
+
+/// The key that the id in a path stands for, if the caller may manage its data.
+async fn key_in_path(call: &Call, id: &str) -> Result<Arc<str>, Error> {
+    if id == BY_NAME {
+        let name = call.query.text("name").unwrap_or_default();
+        let key = call.key_of(name, Meant::Current).await?;
+        call.caller.specify(&format!("volume {key} of {name}"));
+        return Ok(key);
+    }
+    call.require_volume(id)?;
+    Ok(id.into())
+}
+
+pub async fn wipe(call: &Call, id: &str) -> Answer {
     call.refuse_dry_run()?;
-    call.require_volume(key)?;
-    call.ask(Request::Wipe(key.into())).await?;
+    let key = key_in_path(call, id).await?;
+    call.ask(Request::Wipe(key)).await?;
     Ok(json(b"{}".to_vec()))
 }
 
-pub async fn set_aside(call: &Call, key: &str) -> Answer {
+pub async fn set_aside(call: &Call, id: &str) -> Answer {
     call.refuse_dry_run()?;
-    call.require_volume(key)?;
+    let key = key_in_path(call, id).await?;
     // A scheduler of the previous release would delete the detached volume when its retention
     // period expires.
     call.require_release_0_3()?;
-    call.ask(Request::SetAside(key.into())).await?;
+    call.ask(Request::SetAside(key)).await?;
     Ok(json(b"{}".to_vec()))
 }

@@ -4,6 +4,7 @@
 mod definitions;
 mod deploy_rights;
 mod hints;
+mod named;
 mod network;
 mod pods;
 mod readers;

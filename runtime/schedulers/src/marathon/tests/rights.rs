@@ -181,7 +181,9 @@ async fn a_docker_image_gives_a_custom_executor_no_user() {
 #[test]
 fn each_listed_path_is_a_route_of_its_own() {
     let kind = |path: &str| match Route::of(path).unwrap() {
-        ref route @ Route::Control(_, ref verb) => (std::mem::discriminant(route), verb.clone()),
+        ref route @ (Route::Control(_, ref verb) | Route::OperationControl(_, ref verb)) => {
+            (std::mem::discriminant(route), verb.clone())
+        }
         route => (std::mem::discriminant(&route), String::new()),
     };
     let kinds: std::collections::HashSet<_> = PATHS.into_iter().map(kind).collect();

@@ -48,11 +48,13 @@ struct Shared {
     counts: Mutex<Counts>,
 }
 
-/// The result of the leader's latest round. Both maps have all apps, by id.
+/// The result of the leader's latest round. `samples` and `states` have all apps, by id.
 #[derive(Default)]
 struct Latest {
     samples: BTreeMap<String, AppSample>,
     states: BTreeMap<String, AppState>,
+    /// Each sample has only the volume's usage, if that is known.
+    named_volumes: BTreeMap<PathId, AppSample>,
 }
 
 struct AppState {
@@ -144,6 +146,25 @@ impl Usage {
         let sample = latest.samples.get(subject.id);
         let history = self.0.history.lock();
         history.usage(&subject, sample, range, now().as_secs())
+    }
+
+    /// A named volume's usage, in the form of an app's.
+    pub(super) fn of_volume(&self, id: &PathId, range: Option<Range>) -> AppUsage {
+        let latest = Arc::clone(&self.0.latest.lock());
+        let subject = Subject {
+            id: id.as_str(),
+            requested: Requested::default(),
+            changed_at: 0,
+        };
+        let sample = latest.named_volumes.get(id);
+        let history = self.0.history.lock();
+        let mut usage = history.usage(&subject, sample, range, now().as_secs());
+        usage.app = id.shown();
+        usage.verdicts.clear();
+        for size in &mut usage.series.volume_size {
+            size.take_if(|size| *size == 0.0);
+        }
+        usage
     }
 
     /// An encoded [`tepui_usage_history::Page`], for a follower.

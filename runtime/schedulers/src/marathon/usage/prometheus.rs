@@ -1,8 +1,9 @@
-//! The Prometheus metrics of each app, from the leader's latest round.
+//! The Prometheus metrics of each app and named volume, from the leader's latest round.
 
-use super::{AppState, Usage, now, subject};
+use super::{AppState, Latest, Usage, now, subject};
+use crate::marathon::guarded_name;
 use std::sync::Arc;
-use tepui_core::access::{Action, Object, Verb};
+use tepui_core::access::{Action, Object, Rights, Verb};
 use tepui_http::server::prometheus::{head, sample};
 use tepui_process::access::Caller;
 use tepui_usage_history::{AppSample, Fit, InstanceSample, Resource};
@@ -111,6 +112,7 @@ impl Usage {
                 }
             }
         }
+        text += &of_named_volumes(&latest, &rights);
         text + &of_instances(&rows) + &of_volumes(&rows) + &self.of_verdicts(&rows)
     }
 
@@ -170,6 +172,31 @@ fn of_volumes(rows: &[Row<'_>]) -> String {
             ];
             used += &sample(USED, &labels, &(f64::from(volume.used) * MIB));
             sizes += &sample(SIZE, &labels, &(f64::from(volume.size) * MIB));
+        }
+    }
+    used + &sizes
+}
+
+fn of_named_volumes(latest: &Latest, rights: &Rights) -> String {
+    const USED: &str = "tepui_volume_used_bytes";
+    const SIZE: &str = "tepui_volume_size_bytes";
+    let mut used = head(USED, "gauge", Some("The used space of a named volume."));
+    let mut sizes = head(
+        SIZE,
+        "gauge",
+        Some("The size of a named volume that has one."),
+    );
+    for (id, own) in &latest.named_volumes {
+        if !rights.allows(Action::ViewApps, &Object::app(&guarded_name(id))) {
+            continue;
+        }
+        let name = id.shown();
+        for volume in &own.volumes {
+            let labels = [("host", volume.host.as_str()), ("name", name.as_str())];
+            used += &sample(USED, &labels, &(f64::from(volume.used) * MIB));
+            if volume.size > 0.0 {
+                sizes += &sample(SIZE, &labels, &(f64::from(volume.size) * MIB));
+            }
         }
     }
     used + &sizes

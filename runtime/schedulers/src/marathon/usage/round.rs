@@ -153,12 +153,26 @@ impl Round {
             latest.states.insert(subject.id.to_owned(), state);
             latest.samples.insert(subject.id.to_owned(), sample);
         }
+        // A named volume has a history of its own, and does not count for the apps that mount it.
+        let owners = self.volumes.iter().map(|view| &view.definition.app.id);
+        for id in owners.filter(|id| id.is_named_volume()) {
+            let sample = latest.named_volumes.entry(id.clone()).or_default();
+            sample
+                .volumes
+                .extend(volumes.remove(id.as_str()).unwrap_or_default());
+        }
+        for (id, sample) in &latest.named_volumes {
+            latest.samples.insert(id.to_string(), sample.clone());
+        }
         let now = self.began.as_secs();
         let period = Period {
             after: previous.at.unwrap_or(now),
             now,
         };
         usage.0.history.lock().record(period, &latest.samples);
+        for id in latest.named_volumes.keys() {
+            latest.samples.remove(id.as_str());
+        }
         *usage.0.latest.lock() = Arc::new(latest);
         Previous {
             at: Some(now),
@@ -205,7 +219,8 @@ impl Round {
         current.cpus_since(&at_start, 60.0)
     }
 
-    /// The measured volumes of each app, even of instances that have no running task.
+    /// The measured volumes of each app, even of instances that have no running task, and each
+    /// named volume. The size is 0 if a named volume has none.
     fn volume_usages(&self) -> BTreeMap<&str, Vec<VolumeUsage>> {
         let mut usages: BTreeMap<&str, Vec<VolumeUsage>> = BTreeMap::new();
         for view in &self.volumes {
@@ -219,14 +234,22 @@ impl Round {
                     continue;
                 };
                 let actual = view.sizes.get(index).map(|size| size.to_f64() as f32);
+                let mut size = actual.unwrap_or(defined.size_mib as f32);
+                if app.is_unsized_volume() {
+                    size = 0.0;
+                }
                 let own = usages.entry(app.id.as_str()).or_default();
                 own.push(VolumeUsage {
                     id: view.key.to_string(),
-                    path,
+                    path: if app.id.is_named_volume() {
+                        app.id.shown()
+                    } else {
+                        path
+                    },
                     host: agent.hostname.to_string(),
                     task_id: view.task_id.as_ref().map(ToString::to_string),
                     used: used as f32,
-                    size: actual.unwrap_or(defined.size_mib as f32),
+                    size,
                 });
             }
         }

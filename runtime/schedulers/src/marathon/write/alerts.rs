@@ -3,22 +3,25 @@
 
 use crate::marathon::volumes::Measurements;
 use tepui_api::schedulers::{self as api, AppsReport, VolumeAlert};
-use tepui_services::{AppView, DataWarning, RoutingAlert, RoutingAlertKind};
+use tepui_services::{AppView, DataWarning, PathId, RoutingAlert, RoutingAlertKind};
 
 const ALERTS_MAX: usize = 1_000;
 
-/// The problems to report: at most one volume alert per app from polling the agents, with missing
-/// data listed first, plus the scheduler's own warnings and routing alerts.
+/// The problems to report: at most one alert from polling the agents for each app and named volume,
+/// with missing data listed first, plus the scheduler's own warnings and routing alerts.
 pub fn report(
     measured: &Measurements,
     apps: &[AppView],
+    named_volumes: &[PathId],
     warnings: Vec<DataWarning>,
     routing: Vec<RoutingAlert>,
 ) -> AppsReport {
     let mut alerts = Vec::new();
-    for id in apps.iter().map(|view| &view.definition.app.id) {
+    let apps = apps.iter().map(|view| &view.definition.app.id);
+    for id in apps.chain(named_volumes) {
         alerts.extend(measured.alert(id).map(|alert| VolumeAlert {
-            app: id.to_string(),
+            app: id.shown(),
+            named: id.is_named_volume(),
             missing: alert.is_missing,
             text: alert.text.clone(),
         }));
@@ -37,7 +40,8 @@ pub fn report(
 
 fn data_warning(warning: DataWarning) -> api::DataWarning {
     api::DataWarning {
-        app: warning.app.to_string(),
+        app: warning.app.shown(),
+        named: warning.app.is_named_volume(),
         critical: warning.is_critical,
         backups: warning.is_about_backups,
         since: warning.since.into(),

@@ -1,5 +1,6 @@
 //! Reports backups of volumes.
 
+use super::volume::{app_id, name};
 use tepui_api::schedulers::storage;
 use tepui_services::{Availability, Backup, BackupOrigin, BackupStatus, BackupView};
 
@@ -11,7 +12,8 @@ pub fn backup(backup: &Backup) -> storage::Backup {
     };
     storage::Backup {
         id: backup.label.id.to_string(),
-        app_id: backup.app.to_string(),
+        app_id: app_id(&backup.app),
+        volume: name(&backup.app),
         volume_id: backup.label.volume.to_string(),
         agent_id: backup.agent.id.to_string(),
         host: backup.agent.hostname.clone(),
@@ -40,7 +42,8 @@ pub fn view(view: &BackupView) -> storage::Backup {
 pub fn status(status: &BackupStatus) -> storage::BackupStatus {
     storage::BackupStatus {
         id: status.volume.to_string(),
-        app_id: status.app.to_string(),
+        app_id: app_id(&status.app),
+        volume: name(&status.app),
         newest_backup: status.newest.as_deref().map(String::from),
         requested: status.is_requested,
         failure: status.failure.clone(),

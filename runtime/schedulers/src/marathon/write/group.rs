@@ -2,10 +2,12 @@
 
 use super::{Object, Timestamp, pod};
 use crate::marathon::request::GroupEmbed;
+use tepui_formats::marathon::write::group_volumes;
 use tepui_services::{Definition, Group, PathId};
 
 /// Writes a group as JSON. The callback `app` writes the keys of each of its apps. `enforceRole` is
-/// left out unless it is set, because marathon-python would fail on it.
+/// left out unless it is set, because marathon-python would fail on it. For the same reason,
+/// `volumes` needs `embed=tepui`.
 pub fn group(
     json: &mut Object<'_>,
     own: &Group,
@@ -16,6 +18,9 @@ pub fn group(
     json.values("dependencies", own.dependencies.iter().map(PathId::as_str));
     json.put("version", Timestamp::from(own.version));
     json.put_some("enforceRole", own.enforce_role.then_some(true));
+    if embed.of_apps.tepui && !own.volumes.is_empty() {
+        group_volumes(json, &own.volumes);
+    }
     let of_kind = |is_pod| (own.apps.iter()).filter(move |one| one.app.pod.is_some() == is_pod);
     let pods: Vec<_> = if embed.pods {
         of_kind(true).collect()

@@ -6,6 +6,7 @@
 pub mod adaptive;
 pub mod alerts;
 pub mod backup;
+pub mod data;
 pub mod deployment;
 pub mod group;
 pub mod hints;

@@ -131,8 +131,9 @@ impl Context {
 
     /// Prepends each app's volume alert, if it has one, to the reason for the app's state.
     pub fn add_alerts(&mut self, measured: &Measurements, apps: &[AppView]) {
-        for id in apps.iter().map(|view| &view.definition.app.id) {
-            let Some(alert) = measured.alert(id) else {
+        for app in apps.iter().map(|view| &view.definition.app) {
+            let id = &app.id;
+            let Some(alert) = measured.alert_for(app) else {
                 continue;
             };
             let (why, queued) = match self.unsettled.remove(id) {

@@ -1,0 +1,108 @@
+//! What the scheduler of apps reports about named volumes, and about a change's effects on data.
+
+use super::report::report;
+use serde::{Deserialize, Serialize};
+
+report! {
+    /// What only a copy of a named volume has. The lists are empty unless the copy is current.
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct NamedDetails {
+        /// The size in the definition. `None` if only the disk limits the volume.
+        pub size_mib: Option<u64> => "sizeMiB",
+        /// Whether this is the copy that the name stands for.
+        pub current: bool => "current",
+        /// Why the volume has no agent, or needs attention.
+        pub why: Option<String> => "why",
+        pub apps: Vec<MountingApp> => "apps",
+        /// The tasks of apps that mount the volume now.
+        pub tasks: Vec<String> => "tasks",
+        /// The first of the jobs' and one-off commands' tasks that mount the volume now.
+        pub other_tasks: Vec<OtherTask> => "otherTasks",
+        /// How many such tasks there are.
+        pub other_count: u32 => "otherCount",
+        /// False if there may be more, for example because the agent is unreachable.
+        pub other_known: bool => "otherKnown",
+    }
+}
+
+report! {
+    /// A mount in an app's definition.
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct MountingApp {
+        pub id: String => "id",
+        pub path: String => "path",
+        pub read_only: bool => "readOnly",
+        pub concurrent: bool => "concurrent",
+    }
+}
+
+report! {
+    /// A task of another framework that mounts a named volume.
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct OtherTask {
+        pub framework_id: String => "frameworkId",
+        pub task_id: String => "taskId",
+        pub read_only: bool => "readOnly",
+    }
+}
+
+report! {
+    /// A named volume that a change adds to its group, changes or removes.
+    #[derive(Clone, Debug, Default, Deserialize)]
+    #[serde(default)]
+    pub struct ChangedVolume {
+        pub name: String => "name",
+        /// `add`, `change` or `remove`.
+        pub action: String => "action",
+        pub size_mib: Option<u64> => "sizeMiB",
+        pub previous_size_mib: Option<u64> => "previousSizeMiB",
+    }
+}
+
+report! {
+    /// Data that its apps no longer use after a change.
+    #[derive(Clone, Debug, Default, Deserialize)]
+    #[serde(default)]
+    pub struct LeftBehind {
+        /// The name of a named volume, or the app whose own volumes these are.
+        pub owner: String => "owner",
+        pub named: bool => "named",
+        /// The paths at which the changed apps saw the data.
+        pub paths: Vec<String> => "paths",
+        pub copies: Vec<LeftCopy> => "copies",
+        /// `defined` (it stays in its group), `kept` (until it is wiped), `expires` or `deleted`.
+        pub fate: String => "fate",
+        /// With `expires`: for how long the data is kept.
+        pub keep_seconds: Option<u64> => "keepSeconds" if some,
+    }
+}
+
+report! {
+    /// A named volume, or the volumes of one instance.
+    #[derive(Clone, Debug, Default, Deserialize)]
+    #[serde(default)]
+    pub struct LeftCopy {
+        pub id: String => "id",
+        pub host: String => "host",
+    }
+}
+
+report! {
+    /// A volume without data that a change defines or mounts.
+    #[derive(Clone, Debug, Default, Deserialize)]
+    #[serde(default)]
+    pub struct StartsEmpty {
+        /// The name of a named volume, or the app whose own volumes these are.
+        pub owner: String => "owner",
+        pub named: bool => "named",
+        /// The paths at which the changed apps will see it.
+        pub paths: Vec<String> => "paths",
+        /// Whether the change is refused unless the parameter `startEmpty` names the owner.
+        pub needs_order: bool => "needsOrder",
+        /// The owner of the data that this volume seems to replace.
+        pub renamed_from: Option<String> => "renamedFrom",
+    }
+}

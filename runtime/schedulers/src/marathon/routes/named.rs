@@ -1,0 +1,105 @@
+//! What the routes need for named volumes: their names in requests, and the conditions for them.
+
+use super::call::Call;
+use crate::cli::SERVICE;
+use crate::marathon::error::Error;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use tepui_core::access::Action;
+use tepui_core::model::{HostServices, NAMED_VOLUMES_MAX};
+use tepui_http::excerpt;
+use tepui_services::{PathId, Services, VolumeState};
+
+/// Which copy of a named volume a name stands for.
+#[derive(Clone, Copy)]
+pub enum Meant {
+    /// The attached or unused copy, or else the only other one.
+    Current,
+    /// The only copy that is not attached.
+    Unattached,
+}
+
+/// Parses a volume's full name. An invalid one is reported as not found.
+pub fn volume_id(name: &str) -> Result<PathId, Error> {
+    PathId::of_volume_name(name).ok_or_else(|| {
+        Error::not_found(format!(
+            "Volume '{}' does not exist: give its full name, such as /shop/data",
+            excerpt(name)
+        ))
+    })
+}
+
+/// The keys of the copies of a named volume that fit `meant`.
+fn keys(services: &Services, id: &PathId, meant: Meant) -> Vec<Arc<str>> {
+    if matches!(meant, Meant::Current) {
+        let found = services
+            .named_volumes()
+            .into_iter()
+            .find(|one| one.id == *id);
+        // The name of a defined volume never stands for an earlier copy, even if it has no other.
+        if let Some(view) = found {
+            return Vec::from_iter(view.key);
+        }
+    }
+    let mut keys = Vec::new();
+    for view in services.volumes() {
+        let is_detached = matches!(view.state, VolumeState::Kept | VolumeState::Replaced);
+        if view.definition.app.id == *id && is_detached {
+            keys.push(view.key);
+        }
+    }
+    let strays = services.strays().into_iter();
+    keys.extend(strays.filter(|one| one.app == *id).map(|one| one.key));
+    keys
+}
+
+impl Call {
+    /// The key of the copy that a volume's name stands for, if the caller may manage its data.
+    pub async fn key_of(&self, name: &str, meant: Meant) -> Result<Arc<str>, Error> {
+        let id = volume_id(name)?;
+        self.require(Action::ManageData, &id)?;
+        let name = id.shown();
+        let found = self.read(move |all, _| keys(all, &id, meant)).await?;
+        let message = match (&found[..], meant) {
+            ([only], _) => return Ok(Arc::clone(only)),
+            ([], Meant::Current) => format!("Volume '{name}' does not exist on any host"),
+            ([], Meant::Unattached) => format!("Volume '{name}' has no copy that is not in use"),
+            (several, _) => {
+                let ids = several.join(", ");
+                let text = format!("{name} has several copies. Give the id of one of them: {ids}.");
+                return Err(Error::invalid_at("/volumes", text));
+            }
+        };
+        Err(Error::not_found(message))
+    }
+
+    /// The owners that the parameter `startEmpty` names. An app and a volume can have one name.
+    pub fn start_empty(&self) -> Result<BTreeSet<PathId>, Error> {
+        let mut owners = BTreeSet::new();
+        for name in self.query.all("startEmpty").take(NAMED_VOLUMES_MAX) {
+            let Ok(id) = PathId::parse(name) else {
+                return Err(Error::bad_request(format!(
+                    "The parameter 'startEmpty' must be a name such as /shop/data, not '{}'.",
+                    excerpt(name)
+                )));
+            };
+            owners.extend(PathId::of_volume_name(id.as_str()));
+            owners.insert(id);
+        }
+        Ok(owners)
+    }
+
+    /// Fails unless the masters accept this scheduler's named volumes.
+    pub fn require_named_volumes(&self) -> Result<(), Error> {
+        let name = &self.api.settings.framework_name;
+        if format!("{}/{name}", SERVICE.command) == HostServices::SCHEDULER {
+            return Ok(());
+        }
+        let text = format!(
+            "This scheduler has the framework name '{name}', but only the `tepui service` with the \
+             default name '{}' can have named volumes. Send the request there.",
+            SERVICE.api
+        );
+        Err(Error::invalid_at("/volumes", text))
+    }
+}
