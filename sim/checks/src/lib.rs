@@ -21,6 +21,8 @@ pub fn add_to(schedulers: Schedulers) -> Schedulers {
         .with_replicated::<network::NetworkUsers>("network")
         .with_replicated::<operator::SimulatedOperator>("operator")
         .with_replicated::<services::Deployers>("services")
+        .with_replicated::<operator::SiteOperator>("site")
+        .with_replicated::<operator::MountingJobs>("site_jobs")
 }
 
 /// The defaults of a simulated cluster: those of a new one in half of the runs.

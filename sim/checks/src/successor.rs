@@ -66,7 +66,15 @@ pub(crate) fn compare_services(live: &Services, next: &Services, now: Now) -> Re
     same([live, next], |one| vec![one.group_versions(&root)])?;
     same([live, next], |one| one.balancers().into_keys().collect())?;
     same([live, next], Services::callbacks)?;
-    same([live, next], Services::volumes)?;
+    same([live, next], |one| {
+        let mut volumes = one.volumes();
+        for view in &mut volumes {
+            // Only the master knows which jobs mount a named volume.
+            view.task_id
+                .take_if(|_| view.definition.app.id.is_named_volume());
+        }
+        volumes
+    })?;
     same([live, next], Services::strays)?;
     same([live, next], Services::pending_deletions)?;
     same([live, next], |one| Vec::from_iter(one.lasting_state()))

@@ -1,6 +1,8 @@
 //! Actions that simulated users take on the cluster itself, in the role of operators.
 
 use super::{Action, Context};
+use crate::scenario;
+use std::time::Duration;
 use tepui_core::ids::FrameworkId;
 use tepui_core::message::operator::Request;
 use tepui_core::scheduler::replicated::Replicated;
@@ -28,6 +30,10 @@ pub enum Intervention {
         /// The host that gets the copy.
         to: String,
     },
+    /// Gives the host's agent the identity of a joined host, from its next start on.
+    Identify(String, u64),
+    /// Injects a crash, a power cut, a pause or a partition that lasts for this long.
+    Fault(Box<scenario::Action>, Duration),
     /// Suspends or resumes random faults. Faults that have already started continue.
     SuspendFaults(bool),
     /// Reports that the scheduler of this framework has started from a backup.

@@ -25,6 +25,7 @@ pub use context::{Context, Process};
 pub use group::Group;
 pub use instance::{Instance, InstanceSpec};
 pub use intervention::Intervention;
+pub use procedures::ClusterEvent;
 pub use programs::{Cue, Finding, Program};
 pub use users::{AnswerOf, OutputOf, ReplicatedLogic, RequestOf, Users};
 

@@ -1,16 +1,30 @@
-//! Lets simulated users start, cancel and list the masters' procedures. It is not part of the API
-//! for scheduler authors.
+//! Lets simulated users follow the masters' procedures. It is not part of the API for scheduler
+//! authors.
 
-use super::{Context, Intervention};
+use super::{Context, Process};
 use crate::machine::{SimNode, Spec};
 use crate::node::NodeIndex;
 use crate::world::World;
 use std::time::Duration;
-use tepui_core::message::hosts::{DrainMethod, DrainOrder, HostOrder, RemovalOrder, RemovedHost};
-use tepui_core::message::operator::{Refusal, Request};
+use tepui_core::master::MasterNode;
+use tepui_core::message::hosts::{DrainMethod, DrainOrder, RemovalOrder, RemovedHost};
+use tepui_core::message::operator::{Answer, Refusal, Request};
 use tepui_core::model::{AgentInfo, DrainConfig};
-use tepui_core::procedure::{ProcedureId, ProcedureView, Start};
 use tepui_core::scheduler::replicated::Replicated;
+
+/// An event outside the users' own scheduler.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub enum ClusterEvent<'a> {
+    /// The leading master's registry has changed.
+    Stored,
+    /// An operator's request has its final response.
+    Answered(&'a Request, &'a Result<Answer, Refusal>),
+    /// A process of another replicated scheduler has started.
+    OtherStarted(&'a Process),
+    /// Such a process has ended.
+    OtherEnded(&'a Process),
+}
 
 impl World {
     /// The order that `tepui hosts remove` gives for a host with these nodes, of which at most one
@@ -51,37 +65,22 @@ impl World {
 }
 
 impl<'a, L: Replicated> Context<'a, L> {
-    /// Starts a procedure about hosts. The request is repeated until it has a final answer.
-    #[doc(hidden)]
-    pub fn start_procedure(&mut self, start: Start, order: HostOrder) {
-        let order = Box::new(order);
-        self.intervene(Intervention::Ask(Request::StartProcedure { start, order }));
-    }
-
-    /// Cancels a procedure about hosts, once its start is answered.
-    #[doc(hidden)]
-    pub fn cancel_procedure(&mut self, id: ProcedureId, reactivate: bool) {
-        let request = Request::CancelProcedure { id, reactivate };
-        self.intervene(Intervention::Ask(request));
-    }
-
-    /// The leading master's procedures. `None` while no master leads.
+    /// The leading master. `None` until it serves.
     #[doc(hidden)]
     #[must_use]
-    pub fn procedures(&self) -> Option<Vec<ProcedureView>> {
+    pub fn leading_master(&self) -> Option<&'a MasterNode> {
         let (node, _) = self.world.observer.leading?;
         match &self.world.node(node).machine {
-            Some(SimNode::Master(master)) => master.procedures(),
+            Some(SimNode::Master(master)) if master.leading().is_some() => Some(master),
             _ => None,
         }
     }
 
-    /// Why the start of a procedure was finally refused, if it was.
+    /// The node of [`Self::leader`].
     #[doc(hidden)]
     #[must_use]
-    pub fn procedure_refusal(&self, id: &ProcedureId) -> Option<&'a Refusal> {
-        let seen = self.world.observer.procedures.seen().get(id)?;
-        seen.refusal.as_ref().map(|(refusal, _)| refusal)
+    pub fn leader_node(&self) -> Option<NodeIndex> {
+        Some(self.group.leader(self.world)?.0)
     }
 
     /// The order to remove a host that consists of the named nodes, such as `agent-2` and

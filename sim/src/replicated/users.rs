@@ -1,7 +1,7 @@
 //! The simulated users of a replicated scheduler.
 
 use super::context::{Action, Context, Process};
-use super::{Cue, Erased, Finding, Instance, InstanceSpec};
+use super::{ClusterEvent, Cue, Erased, Finding, Instance, InstanceSpec};
 use crate::world::World;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -97,6 +97,10 @@ pub trait Users: fmt::Debug + Sized + 'static {
     #[doc(hidden)]
     fn on_cue(&mut self, cx: &mut Context<'_, Self::Logic>, cue: Cue<'_>) {}
 
+    /// Internal to Tepui: handles an event in the masters, or in another scheduler's tasks.
+    #[doc(hidden)]
+    fn on_cluster(&mut self, cx: &mut Context<'_, Self::Logic>, event: ClusterEvent<'_>) {}
+
     /// Internal to Tepui: describes the app if too few of its instances are ready.
     #[doc(hidden)]
     fn shortfall(&self, cx: &Context<'_, Self::Logic>, app: &str) -> Option<String> {
@@ -129,6 +133,7 @@ pub(crate) enum Happening<'a> {
     ProcessEnd(&'a Process, Option<i32>),
     Healed,
     Cue(Cue<'a>),
+    Cluster(ClusterEvent<'a>),
 }
 
 /// Type-erased [`Users`].
@@ -169,6 +174,7 @@ impl<U: Users> AnyUsers for U {
             Happening::ProcessEnd(process, status) => self.on_process_end(cx, process, status),
             Happening::Healed => self.on_healed(cx),
             Happening::Cue(cue) => self.on_cue(cx, cue),
+            Happening::Cluster(event) => self.on_cluster(cx, event),
         }
         context.into_actions()
     }

@@ -2,9 +2,10 @@
 
 use super::Run;
 use super::operators::Want;
+use crate::machine::Spec;
 use crate::node::NodeIndex;
 use crate::replicated::Intervention;
-use crate::scenario::MaintenanceWindow;
+use crate::scenario::{MaintenanceWindow, Step, Trigger};
 use crate::world::Death;
 use std::time::Duration;
 
@@ -50,6 +51,26 @@ impl Run<'_> {
                 self.world.clone_agent(original, copy, true);
                 self.world.nodes[copy.slot()].left = false;
                 self.world.start(copy);
+            }
+            Intervention::Identify(host, identity) => {
+                let node = self.host_named(&host);
+                if let Spec::Agent(spec) = &mut self.world.nodes[node.slot()].spec {
+                    spec.info.host = Some(identity);
+                }
+            }
+            Intervention::Fault(action, lasts) => {
+                let step = Step {
+                    trigger: Trigger::At(Duration::ZERO),
+                    after: Duration::ZERO,
+                    jitter: Duration::ZERO,
+                    repeat: None,
+                    lasts: Some(lasts),
+                    optional: true,
+                    action: *action,
+                };
+                self.world.counts.faults += 1;
+                // These kinds of faults do not use the number of their step.
+                self.act(usize::MAX, &step);
             }
             Intervention::SuspendFaults(is_suspended) => self.are_faults_suspended = is_suspended,
             Intervention::RestoredFromBackup(framework_id) => {

@@ -4,6 +4,7 @@ use super::log_node::{lane_number, lane_of};
 use super::{Delivery, Payload, World};
 use crate::machine::SimNode;
 use crate::node::{NodeIndex, Process};
+use crate::replicated::ClusterEvent;
 use std::time::Duration;
 use tepui_core::log::Fatal;
 use tepui_core::machine::Machine as _;
@@ -73,8 +74,13 @@ impl World {
         }
         self.recorder.input(index, now, &input);
         let is_tick = matches!(input, Input::Tick);
+        let version = master.registry().version();
         master.handle(now, input, &mut self.master_fx);
+        let has_stored = master.leading().is_some() && master.registry().version() != version;
         self.settle_master(index);
+        if has_stored {
+            self.inform_of_cluster(ClusterEvent::Stored, None);
+        }
         if self.observer.procedures.is_active()
             && let Some(SimNode::Master(master)) = &self.nodes[index.slot()].machine
         {

@@ -5,7 +5,7 @@ use super::{Delivery, Event, World};
 use crate::clock::Clock;
 use crate::node::NodeIndex;
 use crate::observe::Occurrence;
-use crate::replicated::{Action, Cue, Due, Erased, Group, Happening, Process};
+use crate::replicated::{Action, ClusterEvent, Cue, Due, Erased, Group, Happening, Process};
 use crate::time::SimTime;
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,6 +52,13 @@ impl World {
     pub(crate) fn cue(&mut self, cue: Cue<'_>) {
         for group in 0..self.groups.len() {
             self.inform_users(group, Happening::Cue(cue));
+        }
+    }
+
+    /// Informs the users of all replicated schedulers, except those of the group `own`.
+    pub(crate) fn inform_of_cluster(&mut self, event: ClusterEvent<'_>, own: Option<usize>) {
+        for group in (0..self.groups.len()).filter(|group| Some(*group) != own) {
+            self.inform_users(group, Happening::Cluster(event));
         }
     }
 
@@ -182,6 +189,7 @@ impl World {
         };
         self.groups[group].add_process(process.clone());
         self.inform_users(group, Happening::ProcessStart(&process));
+        self.inform_of_cluster(ClusterEvent::OtherStarted(&process), Some(group));
     }
 
     /// Tells the simulated users that a task's process has exited.
@@ -195,6 +203,7 @@ impl World {
             && let Some(process) = self.groups[group].remove_process(task_id)
         {
             self.inform_users(group, Happening::ProcessEnd(&process, status));
+            self.inform_of_cluster(ClusterEvent::OtherEnded(&process), Some(group));
         }
     }
 }

@@ -26,9 +26,13 @@
 //! After all faults are healed, the operator follows the advice of the warnings until all apps are
 //! ready. Each volume with data and each backup must then be listed. Finally, the operator removes
 //! everything, and no reservation or backup may remain.
+//!
+//! The orders about named volumes and all operations have their own logic, `site`, whose invariants
+//! are in `docs/operations.md`.
 
 pub mod model;
 mod simulated;
 
 pub(crate) use simulated::SimulatedOperator;
 pub use simulated::script::{Script, definition, is_broken, overview, services_of};
+pub(crate) use simulated::site::{MountingJobs, SiteOperator};

@@ -8,6 +8,9 @@ const DRIVER: &str = concat!(
     include_str!("../../../checks/src/operator/simulated/backups.rs"),
     include_str!("../../../checks/src/operator/simulated/copy.rs"),
     include_str!("../../../checks/src/operator/simulated/routing.rs"),
+    include_str!("../../../checks/src/operator/simulated/site/orders.rs"),
+    include_str!("../../../checks/src/operator/simulated/site/jobs.rs"),
+    include_str!("../../../checks/src/operator/simulated/site/tasks.rs"),
 );
 
 /// Extracts the names of the variants of the enum `name` from the Rust source text `source`.

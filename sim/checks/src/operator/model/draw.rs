@@ -1,5 +1,6 @@
 //! Randomly generates the simulated operator's next order.
 
+use super::draw_site::{HOST_GROUPS, Started, VOLUME_GROUPS};
 use super::{
     APPS_ROLE, BATCH_ROLE, BackupOrder, Build, HostRow, Order, Overview, RoutingOrder, Steering,
     VolumeRow, Workload,
@@ -10,7 +11,7 @@ use tepui_core::rng::Rng;
 const VOLUME_SIZE_MIN: u32 = 10;
 const VOLUME_SIZE_MAX: u32 = 20;
 
-type Draw = fn(&mut Operator, &Overview) -> Option<Order>;
+pub(super) type Draw = fn(&mut Operator, &Overview) -> Option<Order>;
 
 /// The functions that generate a random operator order, each with the weight by which it is chosen.
 const GROUPS: [(u64, Draw); 11] = [
@@ -31,7 +32,7 @@ const GROUPS: [(u64, Draw); 11] = [
 /// later.
 #[derive(Debug)]
 pub struct Operator {
-    rng: Rng,
+    pub(super) rng: Rng,
     /// The groups of orders that this run uses. Each run omits some groups, so that long sequences
     /// of the remaining orders occur.
     groups: Vec<(u64, Draw)>,
@@ -45,6 +46,7 @@ pub struct Operator {
     has_backups: bool,
     /// Whether the role of the apps may be marked as preemptible.
     are_apps_marked: bool,
+    pub(super) started: Started,
 }
 
 /// A host that was cloned from another host.
@@ -80,6 +82,38 @@ impl Operator {
             clone: None,
             has_backups: false,
             are_apps_marked: false,
+            started: Started::default(),
+        }
+    }
+
+    /// An operator who has only the site. `host_weight` is as for [`Self::add_site`].
+    #[must_use]
+    pub fn of_site(rng: Rng, host_weight: u64) -> Operator {
+        let mut operator = Operator::new(rng);
+        operator.groups.clear();
+        if operator.rng.chance(1, 3) {
+            operator.groups.push((3, Operator::change_host));
+        }
+        if operator.rng.chance(1, 6) {
+            operator.groups.push((3, Operator::change_masters));
+        }
+        operator.add_site(host_weight);
+        operator
+    }
+
+    /// Adds the orders about the site, and all operations. With a `host_weight` of 3, those about
+    /// hosts are about as frequent as those about volumes.
+    pub fn add_site(&mut self, host_weight: u64) {
+        self.groups.push((7, Operator::deploy_site));
+        self.groups.push((3, Operator::disturb_any));
+        self.groups
+            .push((4 + 3 * host_weight, Operator::repair_hosts));
+        let of_hosts = HOST_GROUPS.map(|(weight, draw)| (weight * host_weight, draw));
+        let of_volumes = VOLUME_GROUPS.map(|(weight, draw)| (weight * 2, draw));
+        for group in of_volumes.into_iter().chain(of_hosts) {
+            if self.rng.chance(4, 5) {
+                self.groups.push(group);
+            }
         }
     }
 
@@ -141,16 +175,16 @@ impl Operator {
             return Some(order);
         }
         // Reactivate agents last, because a drain can end only while the agent is running.
-        let agent_id = self.restrictions.closed.pop_first()?;
+        let closed = self.restrictions.closed.pop_first();
+        let agent_id = closed.or_else(|| overview.inactive_agents.first().cloned())?;
         Some(Order::Reactivate { agent_id })
     }
 
     /// A working build with the maximum number of instances and the maximum volume size.
     pub fn good_build(&mut self, workload: Workload) -> Build {
-        self.builds += 1;
         Build {
             workload,
-            number: self.builds,
+            number: self.next_build(),
             is_broken: false,
             instances: workload.instances_max(),
             canaries: 1,
@@ -162,7 +196,17 @@ impl Operator {
         }
     }
 
-    fn pick<T>(&mut self, items: impl IntoIterator<Item = T>) -> Option<T> {
+    pub(super) fn next_build(&mut self) -> u64 {
+        self.builds += 1;
+        self.builds
+    }
+
+    pub(super) fn begin_maintenance(&mut self, host: String) -> Order {
+        self.restrictions.in_maintenance.insert(host.clone());
+        Order::BeginMaintenance(host)
+    }
+
+    pub(super) fn pick<T>(&mut self, items: impl IntoIterator<Item = T>) -> Option<T> {
         let mut items = Vec::from_iter(items);
         if items.is_empty() {
             return None;
@@ -398,10 +442,7 @@ impl Operator {
         Some(match self.rng.below(10) {
             0 => Order::MarkGone { agent_id },
             1 => Order::ReplaceDisk(name),
-            2 | 3 => {
-                self.restrictions.in_maintenance.insert(name.clone());
-                Order::BeginMaintenance(name)
-            }
+            2 | 3 => self.begin_maintenance(name),
             4 => {
                 self.restrictions.closed.insert(agent_id.clone());
                 Order::Drain { agent_id }

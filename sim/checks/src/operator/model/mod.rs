@@ -4,12 +4,23 @@
 mod approvals;
 mod backups;
 mod draw;
+mod draw_file;
+mod draw_site;
 mod ledger;
+mod operations;
+mod rules;
+mod site;
 
 pub use approvals::Approvals;
 pub use backups::{BACKUPS_KEPT, BackupLedger};
 pub use draw::Operator;
 pub use ledger::{Launch, Ledger};
+pub use operations::{DataSource, LONG_TIMEOUT, OperationOrder, TaskMove, Work};
+pub use rules::Expectation;
+pub use site::{
+    AppSpec, CopyRow, CopyState, JOB_VOLUMES, MountSpec, OWN_PATH, Owner, SITE, SiteFile,
+    SiteOrder, SiteTask, SiteView, Storage, Usage, VOLUME_NAMES, VolumeSpec,
+};
 
 /// The id that all volumes of one app instance share.
 pub type VolumeId = String;
@@ -123,6 +134,12 @@ pub struct Overview {
     pub hosts: Vec<HostRow>,
     /// The ids of the listed backups of volumes.
     pub backups: Vec<String>,
+    /// The group with named volumes. The fields above leave it out.
+    pub site: SiteView,
+    /// The ids of the operations that are running, or whose undoing is not confirmed.
+    pub operations: Vec<String>,
+    /// The ids of the running agents that are deactivated, or whose drain is complete.
+    pub inactive_agents: Vec<String>,
 }
 
 /// An app in an [`Overview`].
@@ -309,6 +326,15 @@ pub enum Order {
     Unmount(String),
     Mount(String),
     Route(RoutingOrder),
+    Site(SiteOrder),
+    Start(OperationOrder),
+    /// Cancels an operation. `reactivate` matters only if it has deactivated agents.
+    Cancel {
+        id: String,
+        reactivate: bool,
+    },
+    /// `tepui operations cancel --force`, for an operation about volumes.
+    GiveUp(String),
     VolumeBackup(BackupOrder),
     SetPreemptible {
         role: &'static str,

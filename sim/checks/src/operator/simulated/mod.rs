@@ -14,6 +14,7 @@ mod orders;
 mod rescuable;
 mod routing;
 pub(super) mod script;
+pub(super) mod site;
 
 use super::model::{
     APPS_ROLE, Approvals, HostRow, Ledger, Operator, Order, Overview, Verdict, VolumeId,

@@ -5,7 +5,7 @@ use super::rescuable::{Input, Rescuable};
 use super::{Context, SimulatedOperator, routing};
 use crate::operator::model::{Order, Overview, Steering};
 use std::sync::Arc;
-use tepui_core::ids::{AgentId, TaskId};
+use tepui_core::ids::{AgentId, FrameworkId, TaskId};
 use tepui_core::message::operator::Request as MasterRequest;
 use tepui_core::model::DrainConfig;
 use tepui_services::{
@@ -99,7 +99,10 @@ pub(super) fn follow_up(order: &Order, changed: &Changed) -> Option<Request> {
 /// Converts an order that the masters or a host execute to an intervention in the simulated
 /// cluster. A maintenance intervention covers MasterRequest::UpdateMaintenanceSchedule,
 /// MasterRequest::StartMaintenance and MasterRequest::StopMaintenance.
-fn intervention(order: &Order, cx: &Context<'_>) -> Option<Intervention> {
+pub(super) fn intervention(
+    order: &Order,
+    framework_id: Option<&FrameworkId>,
+) -> Option<Intervention> {
     let ask = Intervention::Ask;
     Some(match order {
         Order::Drain { agent_id: id } => ask(MasterRequest::DrainAgent {
@@ -120,7 +123,7 @@ fn intervention(order: &Order, cx: &Context<'_>) -> Option<Intervention> {
             preemptible: *preemptible,
         }),
         Order::Teardown => ask(MasterRequest::Teardown {
-            framework_id: cx.framework_id()?.clone(),
+            framework_id: framework_id?.clone(),
         }),
         Order::BeginMaintenance(host) => Intervention::BeginMaintenance(host.clone()),
         Order::EndMaintenance(host) => Intervention::EndMaintenance(host.clone()),
@@ -151,7 +154,7 @@ impl SimulatedOperator {
         self.change_disks(cx, &order);
         if let Some(request) = request(&order) {
             self.send(cx, Some(order), Input::Request(request));
-        } else if let Some(intervention) = intervention(&order, cx) {
+        } else if let Some(intervention) = intervention(&order, cx.framework_id()) {
             cx.intervene(intervention);
         } else if let Order::Route(route) = &order {
             let leader = cx.leader().and_then(Rescuable::services);

@@ -1,0 +1,183 @@
+//! Aims faults, cancellations and conflicting orders at the phases of operations.
+
+use super::tracked::Harm;
+use super::{Context, SiteOperator, Stage, Wake};
+use crate::operator::model::Order;
+use std::time::Duration;
+use tepui_core::procedure::Phase;
+use tepui_sim::replicated::Intervention;
+use tepui_sim::scenario::{Action, Direction, Partition, Shape, Target};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Blow {
+    Master,
+    Scheduler,
+    Source,
+    Target,
+    Partition,
+    Cancel,
+    Conflict,
+}
+
+const BLOWS: [Blow; 11] = [
+    Blow::Master,
+    Blow::Scheduler,
+    Blow::Scheduler,
+    Blow::Source,
+    Blow::Target,
+    Blow::Partition,
+    Blow::Cancel,
+    Blow::Cancel,
+    Blow::Conflict,
+    Blow::Conflict,
+    Blow::Conflict,
+];
+
+/// The names of a phase's probes, in the order of [`Blow`].
+macro_rules! probes {
+    ($phase:literal) => {
+        [
+            concat!("aimed.", $phase, ".master"),
+            concat!("aimed.", $phase, ".scheduler"),
+            concat!("aimed.", $phase, ".source"),
+            concat!("aimed.", $phase, ".target"),
+            concat!("aimed.", $phase, ".partition"),
+            concat!("aimed.", $phase, ".cancel"),
+            concat!("aimed.", $phase, ".conflict"),
+        ]
+    };
+}
+
+const fn probes_of(phase: Phase, is_about_hosts: bool) -> [&'static str; 7] {
+    match phase {
+        Phase::Replacing => probes!("hosts-replacing"),
+        Phase::Stopping if is_about_hosts => probes!("hosts-stopping"),
+        Phase::Draining => probes!("hosts-draining"),
+        Phase::RemovingMaster => probes!("hosts-removing-master"),
+        Phase::Revoking => probes!("hosts-revoking"),
+        Phase::Undoing if is_about_hosts => probes!("hosts-undoing"),
+        Phase::Preparing => probes!("volumes-preparing"),
+        Phase::Stopping => probes!("volumes-stopping"),
+        Phase::Copying => probes!("volumes-copying"),
+        Phase::Uploading => probes!("volumes-uploading"),
+        Phase::Starting => probes!("volumes-starting"),
+        Phase::Undoing => probes!("volumes-undoing"),
+    }
+}
+
+fn isolation(target: Target) -> Action {
+    Action::Partition(Partition {
+        shape: Shape::Isolate(target),
+        against: None,
+        direction: Direction::Both,
+    })
+}
+
+impl SiteOperator {
+    /// Sometimes plans a blow against an operation that has just entered `phase`.
+    pub(super) fn aim(&mut self, cx: &mut Context<'_>, id: &str, phase: Phase) {
+        let is_rare = matches!(
+            phase,
+            Phase::Undoing | Phase::RemovingMaster | Phase::Revoking
+        );
+        let of_sixteen = match self.aim_rate {
+            0 => 0,
+            _ if is_rare => 8,
+            rate => rate,
+        };
+        if self.stage != Stage::Random || !self.rng.chance(of_sixteen, 16) {
+            return;
+        }
+        // Some phases last only for one write, and others have several steps.
+        let longest_millis = match is_rare {
+            true => [0, 0, 2, 20],
+            false => [0, 30, 500, 2_000],
+        }[self.rng.below(4) as usize];
+        let longest = Duration::from_millis(longest_millis);
+        let delay = self.rng.between(Duration::ZERO, longest);
+        self.wake_after(cx, delay, Wake::Blow(id.to_owned(), phase));
+    }
+
+    pub(super) fn strike(&mut self, cx: &mut Context<'_>, id: &str, phase: Phase) {
+        let one = &self.operations[id];
+        if self.stage != Stage::Random || !one.is_running() || one.phase != Some(phase) {
+            return;
+        }
+        let blow = BLOWS[self.rng.below(BLOWS.len() as u64) as usize];
+        cx.probe(probes_of(phase, one.host_work.is_some())[blow as usize]);
+        let number = 1 + self.rng.below(self.weather.hosts.len() as u64);
+        let any = format!("agent-{number}");
+        let source = one.source.clone().unwrap_or_else(|| any.clone());
+        let target = one.target.clone().unwrap_or(any);
+        match blow {
+            Blow::Master => self.hit_leader(cx, Target::Leader),
+            Blow::Scheduler => self.hit_leader(cx, Target::LeaderOf(super::LOGIC.into())),
+            Blow::Source => self.hit_host(cx, &source, false),
+            Blow::Target => self.hit_host(cx, &target, false),
+            Blow::Partition => match self.rng.below(6) {
+                0 => self.isolate_leader(cx, Target::Leader),
+                1 => self.isolate_leader(cx, Target::LeaderOf(super::LOGIC.into())),
+                2 | 3 => self.hit_host(cx, &source, true),
+                _ => self.hit_host(cx, &target, true),
+            },
+            Blow::Cancel => {
+                let reactivate = self.rng.chance(3, 4);
+                let id = id.to_owned();
+                self.give(cx, Order::Cancel { id, reactivate });
+            }
+            Blow::Conflict => {
+                let overview = self.overview(cx);
+                if let Some(order) = overview.and_then(|seen| self.operator.disturb(id, &seen)) {
+                    self.give(cx, order);
+                }
+            }
+        }
+    }
+
+    fn draw_time(&mut self, longest_millis: u64) -> Duration {
+        let longest = Duration::from_millis(longest_millis);
+        self.rng.between(Duration::from_millis(100), longest)
+    }
+
+    fn inject(&mut self, cx: &mut Context<'_>, action: Action, lasts: Duration) {
+        self.weather.aimed_faults += 1;
+        cx.intervene(Intervention::Fault(Box::new(action), lasts));
+    }
+
+    fn hit_leader(&mut self, cx: &mut Context<'_>, leader: Target) {
+        let lasts = self.draw_time(1_500);
+        let action = match self.rng.chance(1, 5) {
+            true => Action::Pause(leader),
+            false => Action::Crash(leader),
+        };
+        self.inject(cx, action, lasts);
+        self.weather.lose_leader(cx.now() + lasts);
+        for one in self.unfinished_mut() {
+            one.harm = match one.harm {
+                Harm::Nothing => Harm::Failover,
+                Harm::Failover | Harm::Other => Harm::Other,
+            };
+        }
+    }
+
+    fn isolate_leader(&mut self, cx: &mut Context<'_>, leader: Target) {
+        let lasts = self.draw_time(6_000);
+        self.inject(cx, isolation(leader), lasts);
+        self.weather.shake(cx.now());
+        self.spoil_all();
+    }
+
+    fn hit_host(&mut self, cx: &mut Context<'_>, host: &str, is_partition: bool) {
+        let target = Target::Named(host.to_owned());
+        // The masters give a host up after 9 s.
+        let longest_millis = if self.rng.chance(1, 3) { 20_000 } else { 2_000 };
+        let lasts = self.draw_time(longest_millis);
+        let action = match self.rng.chance(1, 2) {
+            _ if is_partition => isolation(target),
+            true => Action::Crash(target),
+            false => Action::PowerCut(target),
+        };
+        self.inject(cx, action, lasts);
+        self.disturb_host(host, cx.now() + lasts);
+    }
+}

@@ -1,0 +1,398 @@
+//! Checks the state between orders, and that what must happen does happen in time.
+//!
+//! A wait counts only while the cluster is calm, and the hosts that the work needs are in service.
+
+use super::super::observe::volume_id;
+use super::agents::FOREIGN_BACKUP;
+use super::has_volume;
+use super::host_work::is_movable;
+use super::tracked::Harm;
+use super::view::{BACKUP_EVERY, owner_of, owner_of_key};
+use super::{Context, LOOK_EVERY, SiteOperator};
+use crate::operator::model::{CopyRow, CopyState, Owner, SiteView, Storage, Verdict};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tepui_core::procedure::Phase;
+use tepui_services::{PathId, Retention, Services, VolumeState};
+
+/// The scheduler finds a host for backups within this time after its return.
+const FOUND_WITHIN: Duration = Duration::from_secs(35);
+
+/// Work that is due.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Duty {
+    /// The app must have exactly its instances, and end its deployment.
+    Run {
+        app: String,
+    },
+    /// The named volume must exist, and tasks must be able to mount it.
+    Open {
+        volume: String,
+    },
+    Grow {
+        key: String,
+    },
+    BackUp {
+        key: String,
+    },
+    /// The wiped volume, or the spare of an operation that has ended, must leave its disk.
+    Delete {
+        key: String,
+    },
+    /// The volume has data, and must be listed.
+    List {
+        key: String,
+    },
+    /// The agent must confirm which volume of a conversion has the data.
+    Settle {
+        operation: String,
+    },
+    /// No operation moves the task any more.
+    Stay {
+        task: String,
+    },
+}
+
+impl Duty {
+    /// The invariant that it can violate, and its time limit in seconds.
+    const fn terms(&self) -> (&'static str, u64) {
+        match self {
+            Duty::Run { .. } => ("site.apps-run", 12),
+            Duty::Open { .. } | Duty::Grow { .. } => ("site.volumes-are-provided", 8),
+            Duty::BackUp { .. } => ("site.backups-are-made", 20),
+            Duty::Delete { .. } => ("site.nothing-is-left-over", 12),
+            Duty::List { .. } => ("site.volumes-with-data-are-listed", 5),
+            Duty::Settle { .. } => ("operations.a-failure-changes-nothing", 45),
+            Duty::Stay { .. } => ("operations.a-failure-changes-nothing", 3),
+        }
+    }
+}
+
+impl SiteOperator {
+    /// Finds the volumes that have left their disks.
+    pub(super) fn check_disks(&mut self, cx: &mut Context<'_>) -> Verdict {
+        let all = self.rows.disks.iter();
+        let gone = all.filter(|(key, content)| has_volume(cx, &content.host, key) == Some(false));
+        for key in Vec::from_iter(gone.map(|(key, _)| key.clone())) {
+            cx.probe("site.volume-deleted");
+            let is_calm = self.weather.is_calm(cx.now());
+            if let Some(user) = self.users_of(&key).next().filter(|_| is_calm) {
+                let found = format!("{key} is deleted while {user:?} uses it");
+                return Err(("site.only-a-wipe-deletes-data", found));
+            }
+            self.rows.delete(&key)?;
+        }
+        Ok(())
+    }
+
+    /// Checks what the leader lists. Call this only when its state is stored.
+    pub(super) fn check_listing(&mut self, leader: &Services, site: &SiteView) -> Verdict {
+        for view in leader.volumes() {
+            let content = self.rows.disks.get(&*view.key);
+            let may_expire = match view.state {
+                VolumeState::Kept => self.rows.expiring.contains(&*view.key),
+                VolumeState::Replaced => content.is_none_or(|one| one.is_copied),
+                VolumeState::Attached | VolumeState::Spare => false,
+            };
+            let expires = view.retention == Retention::Timed && self.rescued_at.is_none();
+            if expires && !may_expire && content.is_some_and(|one| one.is_precious) {
+                let found = format!("{} may have the newest data, but will expire", view.key);
+                return Err(("site.only-a-wipe-deletes-data", found));
+            }
+        }
+        let named = leader.named_volumes();
+        for copy in &site.copies {
+            let is_needed = |one: &super::tracked::Tracked| {
+                one.volumes.is_before_swap(one) && one.volumes.pairs.contains_key(&copy.key)
+            };
+            if copy.state == CopyState::Spare && !self.operations.values().any(is_needed) {
+                let found = format!("no operation needs the spare {}", copy.key);
+                return Err(("site.nothing-is-left-over", found));
+            }
+            let is_shown = named.iter().any(|one| owner_of(&one.id) == copy.owner);
+            if copy.state == CopyState::Unused
+                && matches!(copy.owner, Owner::Volume(_))
+                && !is_shown
+            {
+                let found = format!("{:?} is not listed as unused", copy.owner);
+                return Err(("site.volumes-with-data-are-listed", found));
+            }
+        }
+        for key in self.directory.open.keys() {
+            let owner = owner_of_key(key);
+            let is_current = site
+                .copy(key)
+                .is_some_and(|one| one.state == CopyState::Current);
+            if !is_current || site.is_disputed(&owner) {
+                let found = format!("{key} is open, but is listed as {:?}", site.copy(key));
+                return Err(("site.tasks-mount-the-current-volume", found));
+            }
+        }
+        if leader.backup(FOREIGN_BACKUP).is_some() {
+            let found = String::from("the backup of another scheduler is listed");
+            return Err(("site.backups-have-the-data", found));
+        }
+        for id in std::mem::take(&mut self.rescued_operations) {
+            let one = &self.operations[&id];
+            if one.is_running() && one.phase != Some(Phase::Undoing) {
+                let found = format!("{id} continues from a backup of the masters");
+                return Err(("operations.a-failure-changes-nothing", found));
+            }
+        }
+        Ok(())
+    }
+
+    fn is_reachable(&self, cx: &Context<'_>, copy: &CopyRow) -> bool {
+        copy.host.as_ref().is_some_and(|host| {
+            self.weather.is_in_service(host, cx.now())
+                && has_volume(cx, host, &copy.key) == Some(true)
+        })
+    }
+
+    /// Whether nothing keeps the owner's set from being used.
+    fn is_usable(&self, cx: &Context<'_>, owner: &Owner, site: &SiteView) -> bool {
+        let now = cx.now();
+        let set = site.file.set_of(owner);
+        let mut all = self.operations.values();
+        let is_held =
+            all.any(|one| one.volumes.is_before_swap(one) && !one.volumes.scope.is_disjoint(&set));
+        let homes = Vec::from_iter(set.iter().filter_map(|member| site.home(member)));
+        let mut hosts = Vec::from_iter(homes.iter().filter_map(|home| home.host.as_ref()));
+        let apps = set.iter().filter_map(|one| site.file.apps.get(one.name()));
+        hosts.extend(apps.filter_map(|app| app.only_on.as_ref()));
+        let has_host = match hosts.first() {
+            Some(first) => {
+                hosts.iter().all(|one| one == first) && self.weather.is_in_service(first, now)
+            }
+            None => (self.weather.hosts.keys()).any(|host| self.weather.is_in_service(host, now)),
+        };
+        has_host
+            && !is_held
+            && !set.iter().any(|member| site.is_disputed(member))
+            && homes.iter().all(|home| self.is_reachable(cx, home))
+    }
+
+    fn can_run(&self, cx: &Context<'_>, name: &str, site: &SiteView) -> bool {
+        let Some(app) = site.file.apps.get(name) else {
+            return true;
+        };
+        let is_moved = is_movable(name) && self.running().any(|one| one.host_work.is_some());
+        !app.is_broken && !is_moved && self.is_usable(cx, &Owner::App(name.into()), site)
+    }
+
+    fn duties_of_apps(&self, cx: &Context<'_>, leader: &Services, site: &SiteView) -> Vec<Duty> {
+        let now = cx.now();
+        let mut due = Vec::new();
+        // A task on an absent host can delay a deployment, and so all of its apps.
+        let are_all_steady = self.weather.are_all_steady(now)
+            && (leader.apps(&PathId::root()).iter()).all(|view| {
+                view.tasks
+                    .values()
+                    .all(|task| task.unreachable_since.is_none())
+            });
+        let can_deploy = are_all_steady
+            && !site.deployments.contains_key("proxy")
+            && site
+                .deployments
+                .keys()
+                .all(|app| self.can_run(cx, app, site));
+        for (name, app) in site.file.apps.iter().filter(|(name, _)| *name != "proxy") {
+            let is_deploying = site.deployments.contains_key(name);
+            let own = self
+                .processes
+                .values()
+                .filter(|one| one.app.as_ref() == Some(name));
+            let counts = [
+                own.clone().filter(|one| one.serves(now)).count(),
+                own.count(),
+            ];
+            let is_done = counts == [app.instances as usize; 2] && !is_deploying;
+            let is_possible = match app.storage {
+                _ if is_deploying => can_deploy,
+                Storage::None => are_all_steady,
+                // An earlier writer may belong to an app that is being deployed.
+                Storage::Own | Storage::Mounts(_) => can_deploy || site.deployments.is_empty(),
+            };
+            if !is_done && is_possible && self.can_run(cx, name, site) {
+                due.push(Duty::Run { app: name.clone() });
+            }
+        }
+        let has_maintenance = self.weather.hosts.values().any(|one| one.has_maintenance);
+        if !has_maintenance && self.running().all(|one| one.host_work.is_none()) {
+            for view in leader.apps(&PathId::root()) {
+                for task in view
+                    .tasks
+                    .values()
+                    .filter(|one| one.is_evacuating && one.kill.is_none())
+                {
+                    let task = task.id.to_string();
+                    due.push(Duty::Stay { task });
+                }
+            }
+        }
+        due
+    }
+
+    fn duties_of_volumes(&self, cx: &Context<'_>, site: &SiteView) -> Vec<Duty> {
+        let mut due = Vec::new();
+        for (name, spec) in &site.file.volumes {
+            let owner = Owner::Volume(name.clone());
+            if !self.is_usable(cx, &owner, site) {
+                continue;
+            }
+            let home = site.home(&owner);
+            let Some((key, host)) = home
+                .filter(|home| self.directory.open.contains_key(&home.key))
+                .and_then(|home| Some((&home.key, home.host.as_ref()?)))
+            else {
+                // The name of a wiped volume is free once no task can mount the old data.
+                let mut users = self.processes.values().flat_map(|one| one.keys());
+                if !users.any(|key| owner_of_key(key) == owner) {
+                    let volume = name.clone();
+                    due.push(Duty::Open { volume });
+                }
+                continue;
+            };
+            let reserved = cx.reserved_on(host).into_iter().flatten();
+            let own = reserved
+                .filter(|item| item.kind.volume().is_some() && volume_id(item) == Some(key));
+            let milli: i64 = own
+                .filter_map(|item| item.value.scalar())
+                .map(|size| size.milli())
+                .sum();
+            if spec
+                .size_mib
+                .is_some_and(|size| milli.unsigned_abs() < size * 1000)
+            {
+                due.push(Duty::Grow { key: key.clone() });
+            }
+            if spec.has_backups && self.needs_backup(cx, name, key, host, site) {
+                due.push(Duty::BackUp { key: key.clone() });
+            }
+        }
+        due
+    }
+
+    fn needs_backup(
+        &self,
+        cx: &Context<'_>,
+        name: &str,
+        key: &str,
+        host: &str,
+        site: &SiteView,
+    ) -> bool {
+        let now = cx.now();
+        let mut apps = self.users_of(key).filter(|one| one.serves(now));
+        let is_active = match &site.file.volumes[name].backup_app {
+            Some(app) => apps.any(|one| one.app.as_ref() == Some(app)),
+            None => site.file.users(name).is_empty() || apps.any(|one| one.app.is_some()),
+        };
+        let has_target = self.weather.hosts.iter().any(|(other, own)| {
+            let since = own.unsteady_at.max(own.marked_at);
+            other != host && (since < Duration::from_secs(3) || since + FOUND_WITHIN < now)
+        });
+        let mut files = self.agents.files.values();
+        let is_covered = files
+            .any(|file| *file.stored.label.volume == *key && now < file.made_at + BACKUP_EVERY);
+        is_active && has_target && !is_covered
+    }
+
+    fn duties_of_disks(&self, cx: &Context<'_>, leader: &Services, site: &SiteView) -> Vec<Duty> {
+        let now = cx.now();
+        let mut due = Vec::new();
+        let deletions = leader.pending_deletions();
+        let is_unneeded = |key: &str, host: &str| {
+            self.weather.is_in_service(host, now)
+                && has_volume(cx, host, key) == Some(true)
+                && site.copy(key).is_none()
+                // Tasks do not record which copy they mount.
+                && !self.processes.values().flat_map(|one| one.keys()).any(|own| owner_of_key(own) == owner_of_key(key) && (own == key || !self.directory.open.contains_key(own)))
+        };
+        for deletion in &deletions {
+            if deletion
+                .host
+                .as_ref()
+                .is_some_and(|host| is_unneeded(&deletion.key, host))
+            {
+                let key = deletion.key.to_string();
+                due.push(Duty::Delete { key });
+            }
+        }
+        for (id, one) in &self.operations {
+            let Some(host) = &one.target else { continue };
+            if one.harm == Harm::Nothing && one.ended_at.is_some() {
+                let left = one
+                    .volumes
+                    .pairs
+                    .keys()
+                    .filter(|key| is_unneeded(key, host));
+                due.extend(left.map(|key| Duty::Delete { key: key.clone() }));
+            }
+            let mut keys = one.volumes.keys();
+            if one.volumes.is_unsettled
+                && !one.is_void
+                && self.weather.is_steady(host, now)
+                && keys.all(|key| has_volume(cx, host, key) == Some(true))
+            {
+                let operation = id.clone();
+                due.push(Duty::Settle { operation });
+            }
+        }
+        for (key, content) in self.rows.disks.iter().filter(|(_, one)| one.is_precious) {
+            let may_be_deleted = self.rows.wiped.contains(key) || self.rows.expiring.contains(key);
+            if !may_be_deleted && self.rescued_at.is_none() && is_unneeded(key, &content.host) {
+                due.push(Duty::List { key: key.clone() });
+            }
+        }
+        due
+    }
+
+    /// Checks that no work is overdue. Call this every [`LOOK_EVERY`].
+    pub(super) fn check_duties(
+        &mut self,
+        cx: &Context<'_>,
+        leader: &Services,
+        site: &SiteView,
+    ) -> Verdict {
+        let earlier = std::mem::take(&mut self.duties);
+        if !self.weather.is_calm(cx.now()) || leader.is_searching() {
+            return Ok(());
+        }
+        let mut due = self.duties_of_apps(cx, leader, site);
+        due.extend(self.duties_of_volumes(cx, site));
+        due.extend(self.duties_of_disks(cx, leader, site));
+        let mut waits = BTreeMap::new();
+        for duty in due {
+            let subject = match &duty {
+                Duty::Run { app } => Some(Owner::App(app.clone())),
+                Duty::Open { volume } => Some(Owner::Volume(volume.clone())),
+                _ => None,
+            };
+            // An order starts the wait again.
+            let is_new = (subject.as_ref()).is_some_and(|one| {
+                self.ordered_at
+                    .get(one)
+                    .is_some_and(|at| cx.now() <= *at + LOOK_EVERY)
+            });
+            let waited = match earlier.get(&duty) {
+                Some(waited) if !is_new => *waited + LOOK_EVERY,
+                _ => Duration::ZERO,
+            };
+            let (invariant, seconds) = duty.terms();
+            if waited > Duration::from_secs(seconds) {
+                let id = subject.as_ref().map(super::view::id_of);
+                let why = id
+                    .zip(cx.leader_now())
+                    .and_then(|(id, now)| leader.why(now, &id));
+                let why = why.unwrap_or_default();
+                return Err((
+                    invariant,
+                    format!("{duty:?} has been possible for {waited:?}. {why}"),
+                ));
+            }
+            waits.insert(duty, waited);
+        }
+        self.duties = waits;
+        Ok(())
+    }
+}

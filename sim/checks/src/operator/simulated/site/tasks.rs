@@ -1,0 +1,497 @@
+//! The processes of apps and jobs. They write rows, and each start and each signal is judged.
+
+use super::super::observe::volume_ids;
+use super::has_volume;
+use super::host_work::is_movable;
+use super::tracked::{Harm, STOP_LAG, Tracked, Trouble};
+use super::view::{has_health_check, key_of, owner_of, owner_of_key, short_name, spec_of};
+use super::watched::Call;
+use super::{Context, SiteOperator, services};
+use crate::operator::model::{AppSpec, Owner, Usage, Verdict, Work};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tepui_core::executor::Watch;
+use tepui_core::ids::{AgentId, TaskId};
+use tepui_core::message::hosts::HostOrder;
+use tepui_core::model::VolumeDirectory;
+use tepui_core::procedure::Phase;
+use tepui_core::scheduler::replicated::RESCUED;
+use tepui_core::wire;
+use tepui_services::{PathId, Request};
+use tepui_sim::replicated::{Process, Program};
+
+const MOUNTS: &str = "site.tasks-mount-the-current-volume";
+const STOPS: &str = "operations.stop-tasks-only-if-necessary";
+const MOVES: &str = "operations.rebalances-follow-their-plan";
+/// The time from the master's check of a launch until the process starts.
+const LAUNCH_TAKES: Duration = Duration::from_millis(500);
+
+/// A running process.
+#[derive(Debug)]
+pub(super) struct Running {
+    /// `None` for a job.
+    pub app: Option<String>,
+    pub host: String,
+    pub agent_id: AgentId,
+    pub started: Duration,
+    /// From when on it passes health checks.
+    healthy_at: Duration,
+    is_signalled: bool,
+    /// The keys of its volumes.
+    uses: Vec<(String, Usage)>,
+}
+
+impl Running {
+    pub fn serves(&self, now: Duration) -> bool {
+        self.healthy_at <= now && !self.is_signalled
+    }
+
+    pub fn is_healthy(&self, now: Duration) -> bool {
+        self.healthy_at <= now
+    }
+
+    pub fn keys(&self) -> impl Iterator<Item = &String> {
+        self.uses.iter().map(|(key, _)| key)
+    }
+
+    pub fn usage_of(&self, key: &str) -> Option<Usage> {
+        let own = self.uses.iter().filter(|(own, _)| own == key);
+        own.map(|(_, usage)| *usage).max()
+    }
+}
+
+/// The directory of named volumes that the masters have stored.
+#[derive(Debug, Default)]
+pub(super) struct Directory {
+    entry: Option<Arc<[u8]>>,
+    /// The keys of the open volumes, each with its agent.
+    pub open: BTreeMap<String, AgentId>,
+    /// When each of the other volumes was last open.
+    closed_at: BTreeMap<String, Duration>,
+    /// Whether it comes from a backup, and the scheduler has not replaced it yet.
+    is_rescued: bool,
+}
+
+/// A load balancer that needs some time to remove a task.
+#[derive(Debug, Default)]
+pub(super) struct Balancer {
+    routed: BTreeSet<TaskId>,
+    /// When it removes each task that is being killed.
+    removals: BTreeMap<TaskId, Duration>,
+    reported: Vec<TaskId>,
+    next_report_at: Duration,
+}
+
+impl SiteOperator {
+    pub(super) fn users_of<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a Running> {
+        let all = self.processes.values();
+        all.filter(move |one| one.usage_of(key).is_some())
+    }
+
+    /// Whether an order or a deployment has changed the app or volume lately.
+    pub(super) fn is_changing(&self, owner: &Owner, now: Duration) -> bool {
+        let at = self.changed_at.get(owner);
+        at.is_some_and(|at| now < *at + Duration::from_secs(2))
+    }
+
+    /// Checks that the owner of a volume may use it from now on.
+    fn start_using(&mut self, cx: &Context<'_>, key: &str, host: &str) -> Verdict {
+        let owner = owner_of_key(key);
+        if let Some(last) = self.rows.last_host(&owner) {
+            // The search after a rescue cannot find newer data on a host that is away.
+            let is_missed = self.rescued_at.is_some_and(|at| {
+                at < self.weather.hosts[last].unsteady_at || self.was_marked_since(last, at)
+            });
+            // Without `--keep_volumes`, an instance starts empty after its agent is marked gone.
+            let mut gone = cx
+                .leading_master()
+                .into_iter()
+                .flat_map(|one| one.registry().gone());
+            let is_replaced = self.keep_volumes.is_zero()
+                && matches!(owner, Owner::App(_))
+                && (cx.leading_master().is_none() || gone.next().is_some());
+            if is_missed || is_replaced {
+                self.rows.release(&owner);
+            }
+        }
+        self.rows.start_using(key, host)
+    }
+
+    fn was_marked_since(&self, host: &str, at: Duration) -> bool {
+        at < self.weather.hosts[host].marked_at
+    }
+
+    /// Reads the stored directory, and checks each volume that it opens.
+    pub(super) fn follow_directory(&mut self, cx: &mut Context<'_>) -> Verdict {
+        let Some(entries) = cx.stored() else {
+            return Ok(());
+        };
+        let entry = entries.get(VolumeDirectory::KEY).map(|value| &value.0);
+        let is_rescued = entries.contains_key(RESCUED);
+        let known = &mut self.directory;
+        if known.entry.as_ref() == entry && known.is_rescued == is_rescued {
+            return Ok(());
+        }
+        known.entry = entry.cloned();
+        let was_rescued = std::mem::replace(&mut known.is_rescued, is_rescued);
+        let directory: VolumeDirectory = match entry {
+            Some(bytes) => wire::decode(bytes).expect("the scheduler has encoded it"),
+            None => VolumeDirectory::default(),
+        };
+        let before = std::mem::take(&mut known.open);
+        for row in directory.volumes.iter().filter(|row| row.is_open) {
+            let key = key_of(&row.persistence_id);
+            known.open.insert(key.into(), row.agent_id.clone());
+        }
+        for key in before.keys().filter(|key| !known.open.contains_key(*key)) {
+            known.closed_at.insert(key.clone(), cx.now());
+        }
+        for (key, agent_id) in known.open.clone() {
+            let is_new = was_rescued || !before.contains_key(&key);
+            let content = self.rows.disks.get(&key).map(|one| one.host.clone());
+            let host = content.or_else(|| self.weather.host_of(agent_id.as_str()));
+            if let Some(host) = host.filter(|_| is_new && !is_rescued)
+                && has_volume(cx, &host, &key) != Some(false)
+                && (self.rows.disks.contains_key(&key) || cx.reserved_on(&host).is_some())
+            {
+                self.start_using(cx, &key, &host)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether the volume is open, and fails if the launch should have been refused.
+    fn check_mount(&self, process: &Process, key: &str, now: Duration) -> Result<bool, String> {
+        let host = &process.hostname;
+        match self.directory.open.get(key) {
+            Some(_) => Ok(!self.directory.is_rescued),
+            None => {
+                let closed_at = self.directory.closed_at.get(key);
+                let is_late = closed_at.is_none_or(|at| *at + LAUNCH_TAKES < now);
+                match is_late && self.weather.is_calm(now) && self.weather.is_steady(host, now) {
+                    true => Err(format!("{} mounts the closed {key}", process.task.task_id)),
+                    false => Ok(false),
+                }
+            }
+        }
+    }
+
+    /// The volumes of a process, each with whether its owner is known to use it.
+    fn volumes_of(
+        &self,
+        cx: &Context<'_>,
+        process: &Process,
+        spec: Option<&AppSpec>,
+    ) -> Result<Vec<(String, Usage, bool)>, String> {
+        let task = &process.task;
+        let mut volumes = Vec::new();
+        for key in volume_ids(&task.resources) {
+            // A launch may have been on its way while the volume was replaced.
+            let known = services(cx).and_then(|leader| leader.task(&task.task_id));
+            let is_wanted = known.is_some_and(|task| task.kill.is_none());
+            volumes.push((key.to_owned(), Usage::WritesAlone, is_wanted));
+        }
+        let mut mounted = BTreeSet::new();
+        for mount in &task.mounts {
+            let key = key_of(&mount.persistence_id);
+            let name = short_name(&mount.name);
+            let is_there = has_volume(cx, &process.hostname, key) != Some(false);
+            if owner_of_key(key).name() != name || (!is_there && !self.rows.wiped.contains(key)) {
+                return Err(format!(
+                    "{} on {} mounts {mount:?}",
+                    task.task_id, process.hostname
+                ));
+            }
+            let usage = match spec.and_then(|spec| spec.usage(&name)) {
+                _ if mount.read_only => Usage::Reads,
+                Some(Usage::WritesAlone) => Usage::WritesAlone,
+                _ => Usage::Shares,
+            };
+            volumes.push((
+                key.to_owned(),
+                usage,
+                self.check_mount(process, key, cx.now())?,
+            ));
+            mounted.insert((name, mount.read_only));
+        }
+        let Some(spec) = spec else {
+            return Ok(volumes);
+        };
+        let defined = spec.mounts().iter();
+        let defined = defined.map(|one| (one.volume.clone(), one.usage == Usage::Reads));
+        let is_elsewhere = (spec.only_on.iter()).any(|host| *host != process.hostname);
+        if mounted != defined.collect() || is_elsewhere {
+            return Err(format!("{} has {mounted:?}, but is {spec:?}", task.task_id));
+        }
+        Ok(volumes)
+    }
+
+    pub(super) fn on_start(
+        &mut self,
+        cx: &mut Context<'_>,
+        process: &Process,
+        is_job: bool,
+    ) -> Verdict {
+        self.follow_directory(cx)?;
+        let now = cx.now();
+        let task_id = &process.task.task_id;
+        let host = &process.hostname;
+        let id = PathId::of_task(task_id).filter(|_| !is_job);
+        let app = id.map(|id| owner_of(&id).name().to_owned());
+        let task = services(cx).and_then(|leader| leader.task(task_id));
+        let spec = task.map(|task| spec_of(&task.definition.app));
+        let mut volumes =
+            (self.volumes_of(cx, process, spec.as_ref())).map_err(|why| (MOUNTS, why))?;
+        let lacks_data = self.weather.hosts[host].is_unmounted && !volumes.is_empty();
+        if lacks_data {
+            volumes.clear();
+        }
+        for (key, usage, is_current) in &volumes {
+            let rival = (self.users_of(key).filter(|other| other.app.is_some()))
+                .find(|other| other.usage_of(key).is_some_and(|own| own.excludes(*usage)));
+            if let Some(other) = rival.filter(|_| !is_job) {
+                let found = format!("{task_id} and {other:?} write to {key}");
+                return Err(("site.no-two-writers-without-consent", found));
+            }
+            if *is_current {
+                self.start_using(cx, key, host)?;
+            }
+        }
+        let mut running = Running {
+            app,
+            host: host.clone(),
+            agent_id: process.task.agent_id.clone(),
+            started: now,
+            healthy_at: now,
+            is_signalled: false,
+            uses: volumes
+                .into_iter()
+                .map(|(key, usage, _)| (key, usage))
+                .collect(),
+        };
+        self.write_rows(&running);
+        if let Some(app) = running.app.clone() {
+            let is_doomed =
+                is_movable(&app) && self.running().any(|one| one.trouble == Trouble::Crashes);
+            let crashes = lacks_data || is_doomed || spec.is_some_and(|spec| spec.is_broken);
+            if has_health_check(&app) {
+                running.healthy_at += self.rng.between(Duration::ZERO, Duration::from_secs(1));
+            }
+            if crashes {
+                running.healthy_at = Duration::MAX;
+            }
+            let slowest = Duration::from_millis(if self.rng.chance(1, 2) { 1_200 } else { 0 });
+            let program = Program {
+                exit: crashes.then(|| (now + Duration::from_millis(300), 1)),
+                healthy: Duration::ZERO..Duration::MAX,
+                stops_after: self.rng.between(Duration::ZERO, slowest),
+                watch: Watch::default(),
+                check_timeout: Duration::ZERO,
+            };
+            cx.run_program(process, program);
+        } else if !running.uses.is_empty() {
+            cx.probe("site.job-mounted");
+        }
+        self.processes.insert(task_id.clone(), running);
+        self.check_replacement(task_id)
+    }
+
+    fn write_rows(&mut self, process: &Running) {
+        for (key, usage) in &process.uses {
+            if *usage != Usage::Reads {
+                self.rows.write(key, &process.host);
+            }
+        }
+    }
+
+    /// A process writes its last row as it ends, so a copy from before that lacks it.
+    pub(super) fn on_end(&mut self, process: &Process) {
+        if let Some(running) = self.processes.remove(&process.task.task_id) {
+            self.write_rows(&running);
+        }
+        self.balancer.routed.remove(&process.task.task_id);
+    }
+
+    fn count(&self, app: &str) -> usize {
+        let all = self.processes.values();
+        all.filter(|one| one.app.as_deref() == Some(app)).count()
+    }
+
+    /// Checks a task that has started during a rebalance.
+    fn check_replacement(&mut self, task_id: &TaskId) -> Verdict {
+        let process = &self.processes[task_id];
+        let Some(app) = process.app.as_ref().filter(|app| is_movable(app)) else {
+            return Ok(());
+        };
+        let counts = [self.count("front"), self.count("worker")];
+        for one in self.operations.values_mut() {
+            let is_exact = one.is_running() && one.harm != Harm::Other;
+            let (Some(work), Work::Rebalance { moves, at_once }) =
+                (&mut one.host_work, &one.order.work)
+            else {
+                continue;
+            };
+            let (HostOrder::Rebalance(plan), Some(front), Some(worker)) = (
+                &work.order,
+                work.full_apps.get("front"),
+                work.full_apps.get("worker"),
+            ) else {
+                continue;
+            };
+            if !is_exact || !work.is_feasible {
+                continue;
+            }
+            work.started += 1;
+            let extra = [
+                counts[0].saturating_sub(*front as usize),
+                counts[1].saturating_sub(*worker as usize),
+            ];
+            let mut planned = moves.iter();
+            let problem = if !planned.any(|own| own.app == *app && own.to == process.host) {
+                "is not in its plan"
+            } else if work.started > moves.len() {
+                "is one more than it has planned"
+            } else if extra[0] + extra[1] > usize::from(*at_once) {
+                "is one more than may move at once"
+            } else if plan.moves[0].is_constrained && extra[0].max(extra[1]) > 1 {
+                "moves beside another task of an app with constraints"
+            } else {
+                continue;
+            };
+            let found = format!("{}: {task_id} on {} {problem}", one.id, process.host);
+            return Err((MOVES, found));
+        }
+        Ok(())
+    }
+
+    pub(super) fn on_signal(&mut self, cx: &mut Context<'_>, task_id: &TaskId) -> Verdict {
+        let now = cx.now();
+        let Some(process) = self.processes.get_mut(task_id) else {
+            return Ok(());
+        };
+        if std::mem::replace(&mut process.is_signalled, true) {
+            return Ok(());
+        }
+        let process = &self.processes[task_id];
+        let Some(app) = &process.app else {
+            return Ok(());
+        };
+        let owner = Owner::App(app.clone());
+        let was_changed = (self.changed_at.get(&owner)).is_some_and(|at| now < *at + STOP_LAG);
+        if was_changed {
+            return Ok(());
+        }
+        for one in self.running().filter(|one| !one.is_spoiled()) {
+            self.check_safe_stop(cx, one, task_id)?;
+            self.check_wait_for_jobs(one, app)?;
+        }
+        let since = now.saturating_sub(STOP_LAG);
+        let is_quiet = self.weather.is_calm(since)
+            && self.weather.are_all_steady(since)
+            && self.weather.hosts[&process.host]
+                .mark
+                .is_none_or(|mark| mark.drain.is_none());
+        let mut recent = self
+            .operations
+            .values()
+            .filter(|one| one.is_recent(now, STOP_LAG));
+        let has_cause = recent.any(|one| match &one.host_work {
+            // The replacements of an operation that has ended early are surplus.
+            Some(_) if is_movable(app) && (one.ended_at.is_some() || one.is_spoiled()) => true,
+            Some(work) if !work.is_feasible && is_movable(app) => true,
+            Some(work) => {
+                one.hosts.contains(&process.host) && (work.drain().is_some() || is_movable(app))
+            }
+            None => one.volumes.may_stop_tasks && one.volumes.stopped_apps.contains(app),
+        });
+        if is_quiet && !has_cause && self.rescued_at.is_none() {
+            return Err((STOPS, format!("{task_id} is stopped without a reason")));
+        }
+        Ok(())
+    }
+
+    /// Checks that an undisturbed drain or rebalance costs no capacity and no request.
+    fn check_safe_stop(&self, cx: &mut Context<'_>, one: &Tracked, task_id: &TaskId) -> Verdict {
+        let now = cx.now();
+        let process = &self.processes[task_id];
+        let (Some(work), Some(app)) = (&one.host_work, &process.app) else {
+            return Ok(());
+        };
+        let gives_up_after = work.gives_up_after(one.timeout);
+        if !one.hosts.contains(&process.host) || gives_up_after == Some(Duration::ZERO) {
+            return Ok(());
+        }
+        cx.probe("site.safe-stop-checked");
+        let is_cut = gives_up_after.is_some() && one.age(now) >= one.timeout.mul_f64(0.98);
+        if self.balancer.routed.contains(task_id) && !is_cut {
+            let found = format!("{} signals {task_id}, which still gets requests", one.id);
+            return Err(("operations.drains-lose-no-request", found));
+        }
+        let is_protected = match gives_up_after {
+            Some(wait) => app == "front" && one.age(now) < wait.mul_f64(0.98),
+            None => true,
+        };
+        let own = self.processes.values().filter(|one| one.app == process.app);
+        let serving = own.filter(|one| one.serves(now)).count();
+        if let Some(instances) = work.full_apps.get(app).filter(|_| is_protected)
+            && serving < *instances as usize
+        {
+            let found = format!("{} leaves {app} {serving} of {instances} instances", one.id);
+            return Err(("operations.drains-keep-capacity", found));
+        }
+        Ok(())
+    }
+
+    /// Checks that an app keeps running for as long as its operation waits for a job.
+    fn check_wait_for_jobs(&self, one: &Tracked, app: &str) -> Verdict {
+        if one.phase != Some(Phase::Stopping) || !one.volumes.stopped_apps.contains(app) {
+            return Ok(());
+        }
+        for key in one.volumes.pairs.values().flatten() {
+            if let Some(job) = self.users_of(key).find(|user| user.app.is_none())
+                && job.started + Duration::from_secs(1) < one.phase_since
+                && !one.volumes.is_touched
+            {
+                return Err((STOPS, format!("{} stops {app} while {job:?} runs", one.id)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets the load balancer follow the leader's tasks, and confirm the ones it has removed.
+    pub(super) fn balance(&mut self, cx: &mut Context<'_>) {
+        let Some((leader, term)) = services(cx).zip(cx.term()) else {
+            return;
+        };
+        let now = cx.now();
+        let balancer = &mut self.balancer;
+        let mut removed = Vec::new();
+        for view in leader.apps(&PathId::root()) {
+            let is_routed = !view.definition.app.routing.published.is_empty();
+            for task in view.tasks.values() {
+                if task.kill.is_none() {
+                    if is_routed && task.is_ready() {
+                        balancer.routed.insert(task.id.clone());
+                    }
+                    continue;
+                }
+                let longest = Duration::from_millis(if is_routed { 1_500 } else { 0 });
+                let entry = balancer.removals.entry(task.id.clone());
+                if *entry.or_insert_with(|| now + self.rng.between(Duration::ZERO, longest)) <= now
+                {
+                    balancer.routed.remove(&task.id);
+                    removed.push(task.id.clone());
+                }
+            }
+        }
+        let has_news = removed.iter().any(|id| !balancer.reported.contains(id));
+        if has_news || balancer.next_report_at <= now {
+            let seconds = if removed.is_empty() { 5 } else { 1 };
+            balancer.next_report_at = now + Duration::from_secs(seconds);
+            balancer.reported.clone_from(&removed);
+            let name = String::from("edge");
+            cx.request_in(term, Call::of(Request::Balancer { name, removed }));
+        }
+    }
+}
