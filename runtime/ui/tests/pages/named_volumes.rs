@@ -36,7 +36,11 @@ fn pages_show_volumes_by_their_names() {
         "{app}"
     );
     assert!(!app.contains("/shop/old"));
-    assert!(page("/ui/search?q=uploads").contains("/ui/apps?q=%2Fshop%2Fuploads"));
+    let found = send(TestRequest::get("/ui/search?q=uploads")).0;
+    assert_eq!(
+        found.header("location"),
+        Some("/ui/apps?q=%2Fshop%2Fuploads")
+    );
     let subject = send(TestRequest::get("/ui/apps/shop%2Fdata")).0;
     assert_eq!(
         subject.header("location"),

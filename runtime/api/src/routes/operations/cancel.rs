@@ -20,8 +20,7 @@ pub struct CancelRequest {
     pub framework: String,
     /// For a drain or a removal: whether the agents that it has deactivated stay so.
     pub keep_deactivated: bool,
-    /// For a conversion whose agent does not respond: gives up undoing it, and lets tasks start on
-    /// a volume that may be empty.
+    /// For a conversion whose agent does not respond: gives up undoing it, and keeps both volumes.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
     /// Whether to respond with the preview, and change nothing.

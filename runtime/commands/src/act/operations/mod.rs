@@ -65,8 +65,8 @@ enum Verb {
         /// For a drain or a removal: do not reactivate the agents that it has deactivated.
         #[arg(long = "keep_deactivated")]
         keep_deactivated: bool,
-        /// For a conversion whose agent does not respond: give up undoing it, and let tasks start
-        /// on a volume that may be empty.
+        /// For a conversion whose agent does not respond: give up undoing it, and keep both
+        /// volumes.
         #[arg(long)]
         force: bool,
         #[command(flatten)]

@@ -466,7 +466,10 @@ impl Changer<'_, '_, '_> {
         id: &ProcedureId,
         file: &Path,
     ) -> Result<(), Failure> {
-        follower.until(self.session, &|row| !row.is_in(Phase::Preparing))?;
+        // The other volumes of a set are filled from their backups first.
+        follower.until(self.session, &|row| {
+            !row.is_in(Phase::Preparing) && !row.is_in(Phase::Copying)
+        })?;
         let target = self.details(id).and_then(|details| {
             let ended = || failed("the operation no longer waits for the upload");
             let Upload { host, path } = details.upload.ok_or_else(ended)?;
