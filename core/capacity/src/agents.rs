@@ -213,6 +213,10 @@ impl<'a> Agents<'a> {
             for used in &host.used {
                 subtract(&mut host.free, used);
             }
+            // Assume that a procedure succeeds, and keep the capacity that its apps will need.
+            if let Some(arriving) = self.export.procedures.arriving.get(host.id) {
+                subtract(&mut host.free, &plain(arriving));
+            }
         }
         let mut items = self.all.iter().flat_map(|host| &host.total);
         self.has_reservations =

@@ -2,6 +2,7 @@
 //! them. Only the differences from the export are stored, so cloning is cheap.
 
 use crate::agents::{Agents, Host, add, subtract};
+use crate::named::Placing;
 use crate::quota::{Usage, bounded, cut};
 use crate::work::Work;
 use alloc::boxed::Box;
@@ -61,6 +62,7 @@ pub struct Available<'a> {
     least: Vec<Quantities>,
     /// The instances with new volumes that this order has placed on each agent.
     new_volumes: VolumeCounts,
+    pub placing: Placing,
 }
 
 impl<'a> Available<'a> {
@@ -75,6 +77,7 @@ impl<'a> Available<'a> {
             is_without_yielding: false,
             least: Options::default().min_allocatable,
             new_volumes: VolumeCounts::new(),
+            placing: Placing::default(),
         }
     }
 
@@ -151,6 +154,7 @@ impl<'a> Available<'a> {
         };
         let mut free = self.free(agent).clone();
         add(&mut free, &used.unallocated());
+        self.placing.is_stuck = false;
         self.set_free(agent, free, &role);
     }
 

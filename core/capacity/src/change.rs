@@ -1,11 +1,12 @@
 //! Predicts whether a change of apps, or a run of a job, fits into the cluster.
 
 use crate::available::Available;
+use crate::named::NamedVolumes;
 use crate::orders::Question;
 use crate::progress::Progress;
 use crate::work::Work;
-use crate::{Capacity, Error, Uncertainty, Verdict};
-use alloc::collections::BTreeMap;
+use crate::{Capacity, Error, Name, Uncertainty, Verdict};
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::rc::Rc;
 use alloc::sync::Arc;
@@ -40,6 +41,8 @@ enum Approval {
 struct Planned<'a> {
     framework: &'a Framework,
     services: &'a Services,
+    /// The named volumes after the change.
+    volumes: &'a NamedVolumes,
     change: &'a Change,
     changed: &'a Changed,
     approval: Approval,
@@ -96,8 +99,16 @@ impl<'a> Capacity<'a> {
         change: &Change,
         force: bool,
     ) -> Result<Prediction, Error> {
+        if let Some(work) = self.app_with_hidden_volume(scheduler, change) {
+            // The scheduler of this export would refuse the change, unlike the real one.
+            return Ok(Prediction {
+                verdict: Verdict::CannotTell(Uncertainty::HiddenVolume(work.name.clone())),
+                instances: work.wanted.max(1),
+            });
+        }
         let changed = self.plan(scheduler, change, force)?;
-        let subjects = self.subjects(scheduler, change, &changed, Approval::Pending)?;
+        let volumes = self.volumes_after(scheduler, change, &changed)?;
+        let subjects = self.subjects(scheduler, change, &changed, &volumes, Approval::Pending)?;
         let is_held = subjects
             .iter()
             .any(|progress| progress.work.is_held || progress.stops_at_canaries);
@@ -106,7 +117,7 @@ impl<'a> Capacity<'a> {
         if !is_held || changed.is_paused || !prediction.verdict.fits() {
             return Ok(prediction);
         }
-        let subjects = self.subjects(scheduler, change, &changed, Approval::Given)?;
+        let subjects = self.subjects(scheduler, change, &changed, &volumes, Approval::Given)?;
         let mut prediction = self.prediction(subjects.clone());
         if prediction.verdict.fits()
             && let Some(first) = refills.first()
@@ -153,9 +164,42 @@ impl<'a> Capacity<'a> {
     /// As [`Capacity::predict`].
     pub fn assume(&mut self, scheduler: &FrameworkId, change: &Change) -> Result<(), Error> {
         let changed = self.plan(scheduler, change, true)?;
-        let subjects = self.subjects(scheduler, change, &changed, Approval::Given)?;
+        let volumes = self.volumes_after(scheduler, change, &changed)?;
+        let subjects = self.subjects(scheduler, change, &changed, &volumes, Approval::Given)?;
         self.add_earlier(subjects);
+        self.volumes.insert(scheduler.clone(), volumes);
         Ok(())
+    }
+
+    /// An existing app that `change` names, and that mounts a volume which the export omits.
+    fn app_with_hidden_volume(&self, scheduler: &FrameworkId, change: &Change) -> Option<&Work> {
+        let is_named = |id: &str| match change {
+            Change::Apps { apps, .. } => apps.iter().any(|(app, _)| app.as_str() == id),
+            Change::Restart(app) => app.as_str() == id,
+            _ => false,
+        };
+        let mut apps = self.apps.iter().map(|work| &**work);
+        apps.find(|work| {
+            work.has_hidden_volume && work.framework_id == *scheduler && is_named(&work.name.id)
+        })
+    }
+
+    fn volumes_after(
+        &self,
+        scheduler: &FrameworkId,
+        change: &Change,
+        changed: &Changed,
+    ) -> Result<Rc<NamedVolumes>, Error> {
+        let current = &self.volumes[scheduler];
+        let apps = changed.deployment.apps.iter();
+        let mut definitions = apps.flat_map(|app| app.before.iter().chain(&app.after));
+        if changed.volumes.is_empty() && !definitions.any(|one| one.app.has_mounts()) {
+            return Ok(Rc::clone(current));
+        }
+        let after = self.schedulers[scheduler].with_volumes_after(change, self.agents.now());
+        let after = after.map_err(Error::Refused)?;
+        let volumes = NamedVolumes::of(self.framework(scheduler)?, &after);
+        Ok(Rc::new(volumes))
     }
 
     fn plan(&mut self, id: &FrameworkId, change: &Change, force: bool) -> Result<Changed, Error> {
@@ -174,11 +218,13 @@ impl<'a> Capacity<'a> {
         scheduler: &FrameworkId,
         change: &Change,
         changed: &Changed,
+        volumes: &NamedVolumes,
         approval: Approval,
     ) -> Result<Vec<Progress>, Error> {
         let planned = Planned {
             framework: self.framework(scheduler)?,
             services: &self.schedulers[scheduler],
+            volumes,
             change,
             changed,
             approval,
@@ -209,6 +255,7 @@ impl<'a> Capacity<'a> {
             }
         }
         subjects.sort_by_key(|progress| progress.step);
+        add_volumes(&planned, &mut subjects);
         Ok(subjects)
     }
 
@@ -246,7 +293,7 @@ impl<'a> Capacity<'a> {
             None => Vec::from([subject(work, kind, step_of_own(step))]),
             // The model cannot tell whether the previous or the new version gets each volume, so it
             // must not report a definite fit.
-            Some(previous) if previous.has_volumes() => {
+            Some(previous) if previous.has_volumes() || previous.has_mounts || work.has_mounts => {
                 work.uncertainty_if_fits = Some(Uncertainty::OpenDeployment(previous.name));
                 Vec::from([subject(work, kind, step_of_own(step))])
             }
@@ -262,7 +309,27 @@ impl<'a> Capacity<'a> {
     }
 
     fn work(&self, planned: &Planned<'_>, placement: AppPlacement) -> Work {
-        Work::of_app(&self.agents, planned.framework, planned.services, placement)
+        let Planned {
+            framework,
+            services,
+            volumes,
+            ..
+        } = *planned;
+        let rivals = volumes.rival_writers(services, &placement.definition.app);
+        let mut work = Work::of_app(&self.agents, framework, services, volumes, placement);
+        // The app waits for the previous writer, unless this change stops that without an approval.
+        let is_stopped = |id: &PathId| {
+            let mut apps = planned.changed.deployment.apps.iter();
+            let has_canaries = |after: &Arc<Definition>| after.app.rollout.canaries > 0;
+            apps.any(|app| app.id == *id && !app.after.as_ref().is_some_and(has_canaries))
+        };
+        if let Some(rival) = rivals.iter().find(|id| !is_stopped(id)) {
+            work.uncertainty_if_fits = Some(Uncertainty::OpenDeployment(Name {
+                id: rival.as_str().into(),
+                scheduler: work.name.scheduler.clone(),
+            }));
+        }
+        work
     }
 
     /// Returns the placement rules for an app's previous version, if the scheduler starts more
@@ -327,14 +394,21 @@ impl<'a> Capacity<'a> {
         // map keeps the later entry, which is for the new version.
         let goals = subjects
             .iter()
+            .filter(|progress| !progress.work.is_volume)
             .map(|progress| (&progress.work.name, progress.work.wanted));
         let instances = BTreeMap::from_iter(goals).into_values().sum();
         let subjects = self.after_earlier(subjects);
-        // Apps that start waiting in the same step get offers in the order of their ids.
-        let is_ordered = subjects.iter().all(|one| {
-            let mut waiting = self.stuck.iter().chain(&self.advancing);
-            !one.has_kills() && !waiting.any(|other| other.work.is_same_app(&one.work))
-        });
+        let mut available = Available::new(&self.agents);
+        for set in subjects.iter().filter_map(|one| one.work.new_set.as_ref()) {
+            available.placing.add(set);
+        }
+        // Apps that start waiting in the same step get offers in the order of their ids, unless
+        // some must wait for their volumes first.
+        let is_ordered = !available.placing.has_pending()
+            && subjects.iter().all(|one| {
+                let mut waiting = self.stuck.iter().chain(&self.advancing);
+                !one.has_kills() && !waiting.any(|other| other.work.is_same_app(&one.work))
+            });
         let mut hidden = Resources::EMPTY;
         // Tasks that are already waiting do not fit into the current free capacity, but they
         // compete for the resources that killed tasks release.
@@ -342,7 +416,7 @@ impl<'a> Capacity<'a> {
             hidden = self.waiting_before(&subjects).clone();
         }
         let verdict = self.decide(Question {
-            available: Available::new(&self.agents),
+            available,
             subjects,
             is_ordered,
             hidden,
@@ -401,13 +475,59 @@ impl<'a> Capacity<'a> {
         }
         work.check_secrets(&self.agents, job.secrets.names());
         work.check_gaps(&self.agents);
+        self.bind_run(&mut work, job);
         Ok(subject(work, ActionKind::Scale, 0))
+    }
+
+    /// Binds the run of a job to the agent of its named volumes.
+    fn bind_run(&self, work: &mut Work, job: &Job) {
+        let Some(first) = job.mounts().first() else {
+            return;
+        };
+        work.has_mounts = true;
+        let mut all = self.volumes.iter();
+        let Some((scheduler, volumes)) = all.find(|(_, own)| own.find(first).is_some()) else {
+            return NamedVolumes::default().bind(work, job.mounts(), &self.agents);
+        };
+        volumes.bind(work, job.mounts(), &self.agents);
+        if let Some(set) = work.new_set.take() {
+            work.doubt(Uncertainty::NoVolumeHost(set.volumes[0].shown()));
+        }
+        let views = job.mounts().iter().filter_map(|mount| volumes.find(mount));
+        for definition in views.filter_map(|view| view.definition.as_ref()) {
+            let placement = self.schedulers[scheduler].placement_after(definition, None);
+            if placement.is_searching {
+                work.uncertainty_if_fits = Some(Uncertainty::Rescued(work.name.clone()));
+            }
+            if let Some(why) = placement.why_no_data {
+                work.block(why);
+            }
+        }
     }
 
     fn framework(&self, id: &FrameworkId) -> Result<&'a Framework, Error> {
         let mut all = self.agents.export.frameworks.iter();
         let found = all.find(|framework| framework.info.id.as_ref() == Some(id));
         found.ok_or_else(|| Error::NoScheduler(id.clone()))
+    }
+}
+
+/// Appends the changed named volumes that need space, unless an app in `subjects` waits for them.
+/// They are no part of the deployment, so they may get their space until its last step.
+fn add_volumes(planned: &Planned<'_>, subjects: &mut Vec<Progress>) {
+    let launching = subjects.iter().filter(|one| one.missing() > 0);
+    let awaited = launching.filter_map(|one| one.work.new_set.as_ref());
+    let mut covered: BTreeSet<PathId> = awaited.flat_map(|set| set.volumes.clone()).collect();
+    let step = subjects.last().map_or(0, |last| last.step + 2);
+    for (index, volume) in planned.changed.volumes.iter().enumerate() {
+        if let Some(set) = planned.volumes.set_of(&volume.id)
+            && !covered.contains(&volume.id)
+        {
+            covered.extend(set.volumes.iter().cloned());
+            // With a step for each, their order needs no trials.
+            let work = set.as_work(planned.framework);
+            subjects.push(subject(work, ActionKind::Scale, step + 2 * index));
+        }
     }
 }
 
@@ -420,7 +540,7 @@ fn refills(subjects: &[Progress]) -> Vec<Progress> {
         // A held app is described by its previous version, although it has the step of a new one.
         let first_half = step_of_previous(deployment_step(one.step));
         let is_previous_version = one.step == first_half || one.work.is_held;
-        if is_previous_version && one.missing() > 0 {
+        if is_previous_version && !one.work.is_volume && one.missing() > 0 {
             let mut refill = one.clone();
             refill.goal = None;
             refill.step = first_half;
@@ -452,6 +572,7 @@ fn subject(mut work: Work, action: ActionKind, step: usize) -> Progress {
         work.limits = UpgradeLimits::default();
         work.canaries = 0;
         work.why_blocked = None;
+        work.new_set = None;
         work.uncertainty_if_fits = None;
     }
     let goal = work.wanted;

@@ -1,6 +1,7 @@
 //! Finds the agents that are able to run each job.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
 use alloc::vec::Vec;
 use tepui_core::ids::AgentId;
 use tepui_core::resources::Scalar;
@@ -13,7 +14,7 @@ use tepui_workload::{Census, Constraint};
 pub const JOB_KINDS_MAX: usize = 1000;
 
 /// A job and the agents on which it can run. The job stands for all jobs of its scheduler that have
-/// the same size and constraints.
+/// the same size and constraints, and their named volumes on the same agent.
 #[derive(Clone, Debug)]
 pub struct JobAgents<'a> {
     /// The job whose suitable agents are listed.
@@ -24,11 +25,25 @@ pub struct JobAgents<'a> {
     pub agents: Vec<&'a AgentId>,
 }
 
+/// The agents of the visible named volumes, by their full names.
+fn volume_agents(export: &Export) -> BTreeMap<String, AgentId> {
+    let mut agents = BTreeMap::new();
+    let schedulers = export.frameworks.iter().filter_map(Framework::apps);
+    // Each caller reports damaged entries when it restores the schedulers itself.
+    for services in schedulers.filter_map(|apps| apps.restore(export.taken_at).ok()) {
+        for view in services.named_volumes() {
+            agents.extend(view.agent.map(|agent| (view.id.shown(), agent.id.clone())));
+        }
+    }
+    agents
+}
+
 /// Lists one enabled job of each size and set of constraints, with its agents. The list has at most
 /// [`JOB_KINDS_MAX`] entries.
 #[must_use]
 pub fn job_agents(export: &Export) -> Vec<JobAgents<'_>> {
     let mut all = Vec::new();
+    let mut volumes = None;
     for framework in &export.frameworks {
         let Some((jobs, role)) = framework.jobs().zip(framework.info.roles.first()) else {
             continue;
@@ -46,10 +61,16 @@ pub fn job_agents(export: &Export) -> Vec<JobAgents<'_>> {
                 return all;
             }
             let constraints = Vec::from_iter(job.constraints.iter().map(Constraint::parts));
-            if !kinds.insert((job.cpus, job.mem, job.disk, job.gpus, constraints)) {
+            let host = job.mounts().iter().find_map(|mount| {
+                let agents = volumes.get_or_insert_with(|| volume_agents(export));
+                agents.get(&mount.volume).cloned()
+            });
+            let size = (job.cpus, job.mem, job.disk, job.gpus);
+            if !kinds.insert((size, constraints, host.clone())) {
                 continue;
             }
-            let census = Census::new(&job.constraints);
+            let mut census = Census::new(&job.constraints);
+            census.pin(host);
             let gpus = Scalar::from_units(job.gpus);
             let needs = [
                 ("cpus", job.cpus),

@@ -15,6 +15,7 @@
 //! | `proof` | proves that there is capacity in any order |
 //! | `work`, `progress` | the rules of one app, and its kills and launches in one order |
 //! | `preemption` | the tasks that the master would stop, and the capacity that it holds |
+//! | `named` | the agents of named volumes, and the choice of one for a new set |
 //! | `jobs`, `networks` | the agents that jobs can use, and the networks that are known to exist |
 //! | `agents`, `available`, `quota` | what is free before and during one order, and the offers |
 #![no_std]
@@ -27,6 +28,7 @@ mod agents;
 mod available;
 mod change;
 mod jobs;
+mod named;
 mod networks;
 mod orders;
 mod outage;
@@ -51,6 +53,7 @@ use alloc::rc::Rc;
 use alloc::vec::Vec;
 use available::{Arrival, Available};
 use core::cell::OnceCell;
+use named::NamedVolumes;
 use progress::Progress;
 use tepui_core::ids::FrameworkId;
 use tepui_core::resources::Resources;
@@ -68,6 +71,8 @@ pub const STEPS_DEFAULT: u64 = 50_000_000;
 pub struct Capacity<'a> {
     agents: Agents<'a>,
     schedulers: BTreeMap<FrameworkId, Services>,
+    /// For each scheduler, with those of the changes passed to [`Capacity::assume`].
+    volumes: BTreeMap<FrameworkId, Rc<NamedVolumes>>,
     apps: Vec<Rc<Work>>,
     /// For each agent, the app instances on it. Each is a pair of the app's index in `apps` and the
     /// instance's index within that app.
@@ -97,6 +102,7 @@ impl<'a> Capacity<'a> {
     pub fn of(export: &'a Export) -> Result<Capacity<'a>, Error> {
         let mut agents = Agents::of(export)?;
         let mut schedulers = BTreeMap::new();
+        let mut volumes = BTreeMap::new();
         let mut placements = Vec::new();
         for framework in &export.frameworks {
             let Some((apps, id)) = framework.apps().zip(framework.info.id.as_ref()) else {
@@ -118,17 +124,20 @@ impl<'a> Capacity<'a> {
                 agents.volume_counts.insert(id.clone(), counts.clone());
             }
             agents.missing_volumes.extend(apps.missing_volumes()?);
+            volumes.insert(id.clone(), Rc::new(NamedVolumes::of(framework, &services)));
             schedulers.insert(id.clone(), services);
         }
         agents.sort();
         let apps = placements.into_iter().map(|(framework, id, placement)| {
-            Rc::new(Work::of_app(&agents, framework, &schedulers[id], placement))
+            let work = Work::of_app(&agents, framework, &schedulers[id], &volumes[id], placement);
+            Rc::new(work)
         });
         let mut capacity = Capacity {
             apps: apps.collect(),
             instances: alloc::vec![Vec::new(); agents.all.len()],
             agents,
             schedulers,
+            volumes,
             advancing: Vec::new(),
             stuck: Vec::new(),
             earlier: Vec::new(),

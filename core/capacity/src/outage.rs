@@ -4,7 +4,7 @@
 use crate::agents::add;
 use crate::available::Available;
 use crate::orders::Question;
-use crate::progress::{Progress, waits_for};
+use crate::progress::{Progress, waits_for, waits_for_mounts};
 use crate::quota::bounded;
 use crate::work::{Work, needs_of};
 use crate::{Capacity, Cause, Preempted, Shortfall, Uncertainty, Verdict, job_agents};
@@ -150,7 +150,22 @@ impl Capacity<'_> {
             // update would also need capacity to replace the lost canary.
             verdict = Verdict::CannotTell(Uncertainty::OpenDeployment(work.name.clone()));
         }
+        if verdict.fits()
+            && scope != Scope::MovableApps
+            && let Some(host) = self.host_with_copy(&agents)
+        {
+            // A procedure may have stopped the apps that depend on this host.
+            verdict = Verdict::CannotTell(Uncertainty::Operation(host));
+        }
         self.with_stranded(verdict, stranded)
+    }
+
+    /// The name of one of these agents from or to which a procedure copies data.
+    fn host_with_copy(&self, agents: &BTreeSet<usize>) -> Option<String> {
+        let busy = &self.agents.export.procedures.data_agents;
+        let mut hosts = agents.iter().map(|agent| &self.agents.all[*agent]);
+        let host = hosts.find(|host| busy.contains(host.id))?;
+        Some(host.agent.hostname.clone())
     }
 
     /// Decides an outage of `agents`, which ends the `foreign` tasks. The queue then stops the
@@ -238,6 +253,10 @@ impl Capacity<'_> {
         if work.has_volumes() {
             return Some(waits_for(host));
         }
+        let has_mounts = |index: &usize| work.instances[*index].task.definition.app.has_mounts();
+        if work.has_mounts || lost.iter().any(has_mounts) {
+            return Some(waits_for_mounts(host));
+        }
         if outage != Outage::Loss || work.replaces_unhealthy {
             return None;
         }
@@ -280,7 +299,11 @@ impl Capacity<'_> {
         let mut all = Vec::new();
         for one in jobs {
             if !one.agents.is_empty() && one.agents.iter().all(is_lost) {
-                let why = "No other agent has the size and the attributes that this job needs.";
+                let why = if one.job.mounts().is_empty() {
+                    "No other agent has the size and the attributes that this job needs."
+                } else {
+                    "No other agent has the named volumes that this job mounts."
+                };
                 let name = one.job.name.as_str();
                 all.push(one_task(one.framework, name, Cause::Job, why.into()));
             }
@@ -311,7 +334,7 @@ impl Capacity<'_> {
         let mut all = Vec::new();
         for host in agents.iter().map(|agent| &self.agents.all[*agent]) {
             let tasks = host.foreign.iter();
-            for (framework, _) in tasks.filter(|(_, task)| task.resources.has_volumes()) {
+            for (framework, _) in tasks.filter(|(_, task)| is_bound_to_host(task)) {
                 let framework = &self.agents.export.frameworks[*framework];
                 let why = waits_for(&host.agent.hostname);
                 all.push(one_task(framework, "", Cause::Host, why));
@@ -325,7 +348,7 @@ impl Capacity<'_> {
     fn foreign(&self, tasks: &[ForeignTask<'_>], scope: Scope) -> Vec<Progress> {
         let mut groups = BTreeMap::new();
         for (framework, task) in tasks {
-            if task.resources.has_volumes() {
+            if is_bound_to_host(task) {
                 continue;
             }
             let mut items = task.resources.iter();
@@ -354,6 +377,10 @@ impl Capacity<'_> {
         }
         all
     }
+}
+
+fn is_bound_to_host(task: &tepui_export::Task) -> bool {
+    task.resources.has_volumes() || !task.mounts.is_empty()
 }
 
 fn replaced(work: &Rc<Work>, lost: &[usize], outage: Outage) -> Progress {

@@ -42,6 +42,8 @@ pub struct Progress {
     has_one_old_version: bool,
     /// Whether [`Self::move_away`] was called.
     has_moves: bool,
+    /// Whether [`Work::new_set`] has no agent yet. Until then, no task starts or is replaced.
+    awaits_volumes: bool,
     /// The instances to replace, in kill order. `surplus` contains those beyond the wanted number.
     old: VecDeque<usize>,
     surplus: Vec<usize>,
@@ -80,6 +82,7 @@ impl Progress {
             is_updating: is_deploying && work.old.iter().any(is_outdated),
             has_one_old_version,
             has_moves: false,
+            awaits_volumes: work.new_set.is_some(),
             old: work.old.iter().copied().collect(),
             surplus,
             idle: work.idle.iter().take(work.wanted).cloned().collect(),
@@ -141,6 +144,9 @@ impl Progress {
     /// on each agent. The census is then as it was before [`Self::begin`].
     pub fn end(self) {
         let mut census = self.work.census.borrow_mut();
+        if self.work.new_set.is_some() {
+            census.pin(self.work.volume_host.as_ref().map(|host| host.id.clone()));
+        }
         for agent in &self.launched {
             census.remove(agent);
         }
@@ -186,9 +192,13 @@ impl Progress {
             }),
             // Only a held app keeps more than it wants: its canaries run beside the others.
             may_scale_down: may_kill && self.kept <= work.wanted && self.has_one_old_version,
-            may_replace: may_kill && work.why_blocked.is_none() && self.additions.is_empty(),
+            may_replace: may_kill && !self.is_blocked() && self.additions.is_empty(),
         };
         next_step(&counts, &limits)
+    }
+
+    fn is_blocked(&self) -> bool {
+        self.work.why_blocked.is_some() || self.awaits_volumes
     }
 
     /// Kills the instances that may be killed now. Returns whether there were any.
@@ -209,7 +219,9 @@ impl Progress {
             {
                 available.release(instance.agent, used);
             }
-            if let Some(reservation) = Reservation::of(&instance.task) {
+            if let Some(reservation) = Reservation::of(&instance.task)
+                && !work.has_mounts
+            {
                 self.idle.push_front(reservation);
             }
         }
@@ -229,7 +241,18 @@ impl Progress {
     /// whether anything was reserved or launched.
     pub fn launch(&mut self, available: &mut Available<'_>, arrival: Arrival) -> bool {
         let work = Rc::clone(&self.work);
-        if work.why_blocked.is_some() {
+        available.place_sets(arrival);
+        if let Some(set) = &work.new_set
+            && self.awaits_volumes
+            && let Some(agent_id) = available.agent_of_set(set, arrival)
+        {
+            work.census.borrow_mut().pin(Some(agent_id));
+            self.awaits_volumes = false;
+            if work.is_volume {
+                self.kept = work.wanted;
+            }
+        }
+        if self.is_blocked() {
             return false;
         }
         let before = (self.kept, self.additions.len());
@@ -266,7 +289,7 @@ impl Progress {
     /// were any.
     pub fn preempt(&mut self, available: &mut Available<'_>) -> bool {
         let count = self.launchable().saturating_sub(self.idle.len());
-        if self.work.why_blocked.is_some() || count == 0 {
+        if self.is_blocked() || count == 0 {
             return false;
         }
         let agents = available.preempt(&self.work, count);
@@ -341,6 +364,18 @@ impl Progress {
             let id = &self.work.name.id;
             return format!("Its deployment is paused: run `tepui resume {id}`.");
         }
+        if let Some(set) = &self.work.new_set
+            && self.awaits_volumes
+        {
+            return set.why_waiting(available);
+        }
+        if let Some(agent) = &self.work.volume_host {
+            let waits = waits_for_mounts(&agent.hostname);
+            if !available.is_offered(agent) {
+                return waits;
+            }
+            return format!("{waits} {}", available.explain(&self.work));
+        }
         if let Some(host) = &self.work.closed_host {
             return format!("Its instance on {host} would end, and that agent takes no new tasks.");
         }
@@ -368,4 +403,8 @@ impl Progress {
 
 pub fn waits_for(host: &str) -> String {
     format!("It waits for {host}, which has its persistent volume.")
+}
+
+pub fn waits_for_mounts(host: &str) -> String {
+    format!("It can only run on {host}, which has its named volume.")
 }

@@ -50,6 +50,10 @@ struct Attempt {
 /// Whether every app that has a goal reaches it, in whatever order the apps are placed. `hidden` is
 /// additional demand from tasks of unknown sizes.
 pub fn holds(available: &Available<'_>, all: &[&Progress], hidden: &Resources) -> bool {
+    // The proof does not cover the space that new named volumes take.
+    if available.placing.has_pending() {
+        return false;
+    }
     let mut with_goal = all
         .iter()
         .enumerate()

@@ -8,9 +8,11 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 use tepui_core::ids::{AgentId, FrameworkId, MasterId, OfferId, TaskId};
+use tepui_core::message::directives::Directives;
 use tepui_core::message::scheduler::Call;
 use tepui_core::model::{
-    AgentInfo, FrameworkInfo, MasterInfo, Offer, OfferOperation, Source, TaskState, TaskStatus,
+    AgentInfo, FrameworkInfo, MasterInfo, MountReport, Offer, OfferOperation, Source, TaskState,
+    TaskStatus, VolumeDirectory,
 };
 use tepui_core::resources::{Attributes, Conversion, Resources, Role, Scalar};
 use tepui_core::rng::Rng;
@@ -19,13 +21,15 @@ use tepui_core::scheduler::replicated::{Entries, Replicated, Step};
 use tepui_core::time::{Now, Time, Wall};
 use tepui_export::{Agent, AgentState, Apps, Export, Framework, Scheduler, Task};
 use tepui_services::{
-    App, AppChange, Change, Config, Mode, Output, PathId, Request, Services, UnreachableStrategy,
-    UpgradeStrategy,
+    App, AppChange, Change, Config, GroupUpdate, GroupVolume, Mode, Output, PathId, Request,
+    Services, UnreachableStrategy, UpgradeStrategy,
 };
 use tepui_workload::{
-    Constraint, Container, ContainerKind, Defaults, DiskKind, PersistentVolume, SecretVersions,
-    Volume, VolumeSource,
+    Constraint, Container, ContainerKind, Defaults, DiskKind, Mount, PersistentVolume,
+    SecretVersions, Volume, VolumeSource,
 };
+
+pub use tepui_services::Access;
 
 /// A number of seconds that exceeds the longest time for which the scheduler waits for better
 /// offers.
@@ -105,6 +109,44 @@ pub fn with_volume(app: App, size_mib: u64) -> App {
     }
 }
 
+/// Mounts a named volume.
+#[must_use]
+pub fn with_mount(mut app: App, volume: &str, access: Access) -> App {
+    let container = app.container.get_or_insert_with(|| Container {
+        kind: ContainerKind::Mesos,
+        ..Container::default()
+    });
+    container.mounts.push(Mount {
+        volume: volume.into(),
+        container_path: format!("mount{}", container.mounts.len()),
+        read_only: access == Access::Read,
+        is_concurrent: access == Access::Concurrent,
+    });
+    app.unreachable = UnreachableStrategy::Disabled;
+    app
+}
+
+/// Builds a change that replaces a group. Each named volume has a name, and a size in MiB.
+#[must_use]
+pub fn group(id: &str, volumes: &[(&str, u64)], apps: &[App]) -> Change {
+    let volume = |(name, size_mib): &(&str, u64)| GroupVolume {
+        name: String::from(*name),
+        size_mib: Some(*size_mib),
+        backup: None,
+    };
+    let group = GroupUpdate {
+        id: path(id),
+        apps: Some(apps.to_vec()),
+        groups: None,
+        dependencies: None,
+        pods: None,
+        enforce_role: None,
+        volumes: Some(volumes.iter().map(volume).collect()),
+    };
+    let mode = Mode::Put;
+    Change::Group { group, mode }
+}
+
 /// Builds a change that creates or replaces `apps`.
 #[must_use]
 pub fn put(apps: &[App]) -> Change {
@@ -163,6 +205,7 @@ pub fn add_batch(export: &mut Export, agents: &[usize]) {
         started_at: Wall(export.taken_at.0 - 60_000 + number),
         is_preempted: false,
         group: None,
+        mounts: Vec::new(),
     };
     let framework = Framework {
         info: Arc::new(FrameworkInfo {
@@ -286,6 +329,23 @@ impl Cluster {
         self.event(&Event::Update { status });
     }
 
+    /// Confirms, as the master does, that the stored directory of named volumes is enforced.
+    fn enforce_volumes(&mut self) {
+        let Some(bytes) = self.entries.get(VolumeDirectory::KEY) else {
+            return;
+        };
+        let directory: VolumeDirectory = tepui_core::wire::decode(bytes).expect("valid");
+        let report = MountReport {
+            revision: directory.revision,
+            volumes: Vec::new(),
+        };
+        let directives = Directives {
+            mounts: Some(Arc::new(report)),
+            ..Directives::default()
+        };
+        self.step(|services, now, step| services.on_directives(now, &directives, step));
+    }
+
     fn offer(&mut self) {
         let mut offers = Vec::new();
         for (id, (info, total)) in &self.agents {
@@ -335,6 +395,7 @@ impl Cluster {
                 started_at: self.now.wall,
                 is_preempted: false,
                 group: None,
+                mounts: info.mounts.iter().map(|one| one.name.clone()).collect(),
             };
             self.report(&task, TaskState::Running);
             self.tasks.insert(task.id.clone(), task);
@@ -349,6 +410,7 @@ impl Cluster {
             self.now.mono = self.now.mono + Duration::from_secs(1);
             self.now.wall.0 += 1000;
             self.step(Services::on_tick);
+            self.enforce_volumes();
             self.offer();
             for call in core::mem::take(&mut self.calls) {
                 match call {
@@ -403,6 +465,13 @@ impl Cluster {
                 ..app.clone()
             }]));
         }
+        self.offering = None;
+    }
+
+    /// Like [`Self::deploy`], while only this agent is offered.
+    pub fn deploy_on(&mut self, change: &Change, agent: usize) {
+        self.offering = Some(agent_id(agent));
+        self.deploy(change);
         self.offering = None;
     }
 

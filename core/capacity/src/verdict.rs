@@ -218,20 +218,30 @@ pub enum Uncertainty {
     ClaimPaused(Name),
     /// The result depends on the other tasks of a gang that loses a task. The value names its work.
     Gang(String),
+    /// A procedure works on this app, named volume or host.
+    Operation(String),
+    /// The app or job mounts a named volume that the reader of the export may not see.
+    HiddenVolume(Name),
+    /// The named volume with this name has no agent yet, and the prediction cannot choose one.
+    NoVolumeHost(String),
+    /// The app changes from its own volumes to named ones, and needs what is reserved beside them.
+    OwnVolumes(Name),
 }
 
 /// Explains the uncertainty in complete sentences.
+fn order_text(shortfalls: &[Shortfall]) -> String {
+    let text = "It depends on the order in which tasks are placed.";
+    match shortfalls.first() {
+        Some(one) => format!("{text} In one order, {} waits. {}", one.name, one.why),
+        None => text.into(),
+    }
+}
+
 impl fmt::Display for Uncertainty {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text = match self {
             Uncertainty::Gap(gap) => gap.to_string(),
-            Uncertainty::Order(shortfalls) => {
-                let text = "It depends on the order in which tasks are placed.";
-                match shortfalls.first() {
-                    Some(one) => format!("{text} In one order, {} waits. {}", one.name, one.why),
-                    None => text.into(),
-                }
-            }
+            Uncertainty::Order(shortfalls) => order_text(shortfalls),
             Uncertainty::TooManyApps(count) => format!(
                 "{count} apps compete for scarce capacity, and not all their orders were tried."
             ),
@@ -308,6 +318,17 @@ impl fmt::Display for Uncertainty {
                 "A gang of {work} would lose a task. If its other tasks end too, their capacity \
                  becomes free, and their role may have less to give up."
             ),
+            Uncertainty::Operation(subject) => format!(
+                "It depends on the operation that works on {subject}: see `tepui operations`."
+            ),
+            Uncertainty::HiddenVolume(name) => {
+                format!("{name} mounts a named volume that you may not see.")
+            }
+            Uncertainty::OwnVolumes(name) => format!(
+                "{name} may fit into what is reserved beside its own volumes. `tepui rehearse` \
+                 simulates that."
+            ),
+            Uncertainty::NoVolumeHost(name) => format!("The volume {name} has no host yet."),
             Uncertainty::HiddenLoad => String::from(
                 "Work that is waiting, or that you are not allowed to see, would compete for \
                  scarce capacity.",

@@ -2,10 +2,12 @@
 
 use crate::agents::Agents;
 use crate::available::Available;
+use crate::named::{NamedVolumes, NewSet, are_rival_writers};
 use crate::progress::waits_for;
 use crate::{Name, Uncertainty};
 use alloc::collections::BTreeSet;
 use alloc::format;
+use alloc::rc::Rc;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -18,7 +20,7 @@ use tepui_core::time::Wall;
 use tepui_export::{AgentState, Framework, Gap};
 use tepui_services::placement::{self, AppPlacement, Reliability, Reservation, UpgradeLimits};
 use tepui_services::{App, HealthCheck, Services, Task, UnreachableStrategy};
-use tepui_workload::{Census, Constraint, Demand, Needs, Operator};
+use tepui_workload::{Agent, Census, Constraint, Demand, Needs, Operator};
 
 /// A running task that has not passed its checks after this time counts as failing. Failed checks
 /// are not reported during their grace period, so the elapsed time is the only sign of them.
@@ -86,6 +88,16 @@ pub struct Work {
     pub is_one_per_host: bool,
     /// Whether the agent chosen for one instance decides how many of the other instances fit.
     pub depends_on_first_choice: bool,
+    /// Whether the tasks mount named volumes.
+    pub has_mounts: bool,
+    /// The agent of those volumes, if one of them has an agent.
+    pub volume_host: Option<Arc<Agent>>,
+    /// Those of them that must get an agent first.
+    pub new_set: Option<Rc<NewSet>>,
+    /// Whether the export omits one of them.
+    pub has_hidden_volume: bool,
+    /// Whether this stands for the volumes of `new_set` themselves, and has no tasks.
+    pub is_volume: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -145,6 +157,11 @@ impl Work {
             has_groups: false,
             is_one_per_host: false,
             depends_on_first_choice: false,
+            has_mounts: false,
+            volume_host: None,
+            new_set: None,
+            has_hidden_volume: false,
+            is_volume: false,
         }
     }
 
@@ -152,6 +169,7 @@ impl Work {
         agents: &Agents<'_>,
         framework: &Framework,
         services: &Services,
+        volumes: &NamedVolumes,
         placement: AppPlacement,
     ) -> Work {
         // No `..` here, so that each new rule of the scheduler must be handled.
@@ -197,6 +215,7 @@ impl Work {
                 UnreachableStrategy::Disabled => None,
             },
             replaces_unhealthy: app.health_checks.iter().any(kills_from_scheduler),
+            has_mounts: app.has_mounts(),
             ..Work::new(framework, app.id.as_str(), role, needs, wanted)
         };
         work.apply_constraints(&app.constraints);
@@ -224,7 +243,40 @@ impl Work {
             work.uncertainty_if_shortfall = Some(Uncertainty::KeptVolumes(work.name.clone()));
         }
         work.check_uncertainties(agents, services, app);
+        if work.has_mounts {
+            work.apply_mounts(agents, volumes, app);
+        }
         work
+    }
+
+    /// Applies the rules for an app that mounts named volumes.
+    fn apply_mounts(&mut self, agents: &Agents<'_>, volumes: &NamedVolumes, app: &App) {
+        // Named volumes have replaced any volumes that the app had of its own.
+        self.idle.clear();
+        self.additions.clear();
+        let mut all = self.instances.iter();
+        if all.any(|instance| instance.task.reservation.is_some()) {
+            // The model does not free the CPUs and memory that are reserved beside those.
+            self.uncertainty_if_shortfall = Some(Uncertainty::OwnVolumes(self.name.clone()));
+        }
+        let mut old = self.old.iter().map(|index| &self.instances[*index].task);
+        if old.any(|task| are_rival_writers(app, &task.definition.app)) {
+            // The previous writers stop first, whatever the upgrade strategy says.
+            self.limits.min_healthy = 0;
+            self.canaries = 0;
+        }
+        volumes.bind(self, app.mounts(), agents);
+    }
+
+    /// Records why no task can start, unless a reason is known.
+    pub fn block(&mut self, why: String) {
+        self.why_blocked.get_or_insert(why);
+    }
+
+    /// Makes either verdict "cannot tell".
+    pub fn doubt(&mut self, why: Uncertainty) {
+        self.uncertainty_if_fits = Some(why.clone());
+        self.uncertainty_if_shortfall = Some(why);
     }
 
     /// Checks what an app needs besides capacity, such as volumes, networks and secrets. Records an
@@ -265,6 +317,9 @@ impl Work {
         let hidden = Gap::HiddenDeployment(app.id.clone());
         if agents.export.gaps.contains(&hidden) {
             self.uncertainty_if_fits = Some(Uncertainty::Gap(hidden));
+        }
+        if agents.export.procedures.held.contains(&app.id) {
+            self.doubt(Uncertainty::Operation(app.id.to_string()));
         }
         self.check_secrets(agents, app.secret_names());
         self.check_gaps(agents);
@@ -453,7 +508,9 @@ impl Work {
     }
 
     pub fn is_same_app(&self, other: &Work) -> bool {
-        self.name == other.name && self.framework_id == other.framework_id
+        self.name == other.name
+            && self.framework_id == other.framework_id
+            && self.is_volume == other.is_volume
     }
 
     pub fn has_volumes(&self) -> bool {
@@ -461,7 +518,7 @@ impl Work {
     }
 
     pub fn is_tied_to_agents(&self) -> bool {
-        self.has_volumes() || self.is_on_every_agent
+        self.has_volumes() || self.has_mounts || self.is_on_every_agent
     }
 
     /// The scalar resources of one task, including its volumes.
@@ -506,6 +563,7 @@ fn kills_from_scheduler(check: &HealthCheck) -> bool {
 fn differs_in_size(old: &Arc<App>, new: &Arc<App>) -> bool {
     !Arc::ptr_eq(old, new)
         && (old.constraints != new.constraints
+            || old.mounts() != new.mounts()
             || placement::needs_by_default(old) != placement::needs_by_default(new))
 }
 

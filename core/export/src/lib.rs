@@ -11,6 +11,7 @@
 //! | `hide` | turns apps, tasks and roles into anonymous load |
 //! | `waiting` | sums up the resources that such work still waits for |
 //! | `preemption` | claims, held capacity, and the tasks that may be preempted |
+//! | `procedures` | the agents, apps and volumes on which running procedures work |
 //! | `file` | the file format |
 #![no_std]
 
@@ -22,11 +23,13 @@ pub mod file;
 mod gap;
 mod hide;
 mod preemption;
+mod procedures;
 mod take;
 mod waiting;
 
 pub use gap::Gap;
 pub use preemption::{Claim, Claimant, Group, plain};
+pub use procedures::Procedures;
 pub use take::{APPS_PREFIX, Everything, JOBS_PREFIX, Recorded, Source, Viewer, without_program};
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -80,6 +83,9 @@ pub struct Export {
     /// The claims of all frameworks.
     #[serde(default)]
     pub claims: Vec<Claim>,
+    /// What the running procedures work on.
+    #[serde(default)]
+    pub procedures: Procedures,
 }
 
 /// An agent, as it appears in an export of the cluster.
@@ -151,6 +157,9 @@ pub struct Task {
     /// The tasks that the master can only preempt together with this one.
     #[serde(default)]
     pub group: Option<Group>,
+    /// The full names of the named volumes that the task mounts, which bind it to its agent.
+    #[serde(default)]
+    pub mounts: Vec<String>,
 }
 
 /// An executor.
@@ -185,7 +194,8 @@ pub struct Jobs {
     pub default_size: Option<DefaultSize>,
 }
 
-/// The scheduler of apps.
+/// The scheduler of apps. Its entries include the [named volumes](Services::named_volumes) that the
+/// reader may see.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Apps {
     /// The scheduler's configuration, from its command-line flags.
@@ -252,7 +262,12 @@ impl Jobs {
         let mut open = Vec::from([job]);
         let mut posts = BTreeMap::new();
         while let Some(next) = open.pop() {
-            if posts.insert(&next.name, Post::from(next.clone())).is_none() {
+            let mut posted = next.clone();
+            // The scheduler below has no master, so it would refuse every named volume.
+            if let Some(container) = &mut posted.container {
+                container.mounts.clear();
+            }
+            if posts.insert(&next.name, Post::from(posted)).is_none() {
                 let parents = next.trigger.parents();
                 open.extend(parents.filter_map(|name| by_name.get(name).copied()));
             }

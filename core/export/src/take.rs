@@ -10,7 +10,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use tepui_core::access::{Action, Object, Secret, SharedMap};
-use tepui_core::ids::FrameworkId;
+use tepui_core::ids::{AgentId, FrameworkId};
 use tepui_core::master::MasterNode;
 use tepui_core::master::leading::{self, AgentPart, ClaimView, FrameworkPart, Snapshot, TaskPart};
 use tepui_core::model::{AgentInfo, FrameworkInfo, TaskInfo};
@@ -23,7 +23,7 @@ use tepui_core::time::{Now, Time, Wall};
 use tepui_core::wire::DecodeError;
 use tepui_jobs::{Activity, DefaultSize, Job, Jobs};
 use tepui_services::{Config, PathId, Services, export};
-use tepui_workload::SecretVersions;
+use tepui_workload::{Container, ContainerKind, SecretVersions};
 
 /// The prefix of the name under which `tepui service` stores its entries.
 pub const APPS_PREFIX: &str = "service/";
@@ -68,6 +68,9 @@ pub struct Source {
     operator: OperatorState,
     schedulers: SchedulerRecords,
     secrets: SharedMap<String, Secret>,
+    host_agents: BTreeSet<AgentId>,
+    /// The name of an app scheduler that lacks [`APPS_PREFIX`].
+    apps_name: Option<String>,
     /// The state of each scheduler from its own flight recording. `Some` only if the master is
     /// replayed from a recording, in which case the master has only placeholders for the
     /// schedulers' entries.
@@ -96,6 +99,8 @@ impl Source {
             operator: registry.operator().clone(),
             schedulers: registry.schedulers().clone(),
             secrets: SharedMap::clone(&registry.access().secrets),
+            host_agents: crate::procedures::host_agents(node),
+            apps_name: None,
             recorded: None,
         })
     }
@@ -106,6 +111,17 @@ impl Source {
     pub fn with_recorded(mut self, schedulers: BTreeMap<FrameworkId, Recorded>) -> Source {
         self.recorded = Some(schedulers);
         self
+    }
+
+    /// Takes the scheduler with this name for an app scheduler. Scenarios may choose any name.
+    #[must_use]
+    pub fn with_apps_named(mut self, name: &str) -> Source {
+        self.apps_name = Some(name.into());
+        self
+    }
+
+    fn runs_apps(&self, scheduler: &str) -> bool {
+        scheduler.starts_with(APPS_PREFIX) || self.apps_name.as_deref() == Some(scheduler)
     }
 
     /// The export at the time `now`.
@@ -120,6 +136,7 @@ impl Source {
             ..Export::default()
         };
         export.add_agents(&self.snapshot);
+        export.procedures.host_agents.clone_from(&self.host_agents);
         let mut hidden = BTreeSet::new();
         for part in &self.snapshot.frameworks {
             let id = part.info.id.as_ref();
@@ -130,11 +147,16 @@ impl Source {
                 None
             };
             let scheduler = match (record, &self.recorded) {
-                (Some((name, record)), None) => export.stored(name, record, &part.info, viewer)?,
+                (Some((name, record)), None) if self.runs_apps(name) => {
+                    Some(export.stored_apps(record, &part.info, viewer)?)
+                }
+                (Some((name, record)), None) if name.starts_with(JOBS_PREFIX) => {
+                    Some(export.stored_jobs(record, &part.info, viewer)?)
+                }
                 (Some(_), Some(recorded)) => {
                     export.recorded(id.and_then(|id| recorded.get(id)), &part.info, viewer)
                 }
-                (None, _) => None,
+                (Some(_), None) | (None, _) => None,
             };
             match record {
                 Some((_, record)) => export.add_waiting_moves(record, part),
@@ -208,28 +230,34 @@ impl Export {
         self.gone = gone.map(|lost| (lost.id.clone(), lost.since)).collect();
     }
 
-    /// Reads a scheduler's state from its stored entries. The entries of apps are not redacted yet.
-    fn stored(
+    /// Reads an app scheduler's state from its stored entries. They are not redacted yet.
+    fn stored_apps(
         &mut self,
-        name: &str,
         record: &SchedulerRecord,
         framework: &FrameworkInfo,
         viewer: &dyn Viewer,
-    ) -> Result<Option<Scheduler>, DecodeError> {
-        if name.starts_with(APPS_PREFIX) {
-            let mut entries = entries_of(record.entries());
-            let stored = export::stored_settings(&entries, record.term().number);
-            let config = stored.unwrap_or_else(|| {
-                export::forget_missing_volumes(&mut entries);
-                self.gaps
-                    .insert(Gap::SchedulerSettings(framework.name.clone()));
-                default_settings(framework)
-            });
-            return Ok(Some(apps(config, entries)));
+    ) -> Result<Scheduler, DecodeError> {
+        let mut entries = entries_of(record.entries());
+        let stored = export::stored_settings(&entries, record.term().number);
+        let config = stored.unwrap_or_else(|| {
+            export::forget_missing_volumes(&mut entries);
+            self.gaps
+                .insert(Gap::SchedulerSettings(framework.name.clone()));
+            default_settings(framework)
+        });
+        if export::has_procedures(&entries) {
+            let services = Services::of_entries(&config, self.taken_at, &entries)?;
+            self.add_volume_procedures(&services, viewer);
         }
-        if !name.starts_with(JOBS_PREFIX) {
-            return Ok(None);
-        }
+        Ok(apps(config, entries))
+    }
+
+    fn stored_jobs(
+        &mut self,
+        record: &SchedulerRecord,
+        framework: &FrameworkInfo,
+        viewer: &dyn Viewer,
+    ) -> Result<Scheduler, DecodeError> {
         let now = Now {
             mono: Time::ZERO,
             wall: self.taken_at,
@@ -238,7 +266,7 @@ impl Export {
         let entries = entries_of(record.entries());
         let all = Jobs::restore(&config, now, 1, Rng::from_seed(0, "reader"), &entries)?;
         let size = tepui_jobs::stored_default_size(&entries, record.term().number);
-        Ok(Some(self.jobs(&all, size, framework, viewer)))
+        Ok(self.jobs(&all, size, framework, viewer))
     }
 
     fn recorded(
@@ -248,7 +276,10 @@ impl Export {
         viewer: &dyn Viewer,
     ) -> Option<Scheduler> {
         match state {
-            Some(Recorded::Apps(all)) => Some(apps(all.config().clone(), all.entries())),
+            Some(Recorded::Apps(all)) => {
+                self.add_volume_procedures(all, viewer);
+                Some(apps(all.config().clone(), all.entries()))
+            }
             Some(Recorded::Jobs(all)) => Some(self.jobs(all, None, framework, viewer)),
             None => {
                 self.gaps.insert(Gap::NotRecorded(framework.name.clone()));
@@ -408,6 +439,7 @@ fn task(part: &TaskPart, groups: &BTreeMap<&str, Group>) -> Task {
         started_at: crate::preemption::started_at(part),
         is_preempted: false,
         group: group_of(info).and_then(|name| groups.get(name).copied()),
+        mounts: info.mounts.iter().map(|one| one.name.clone()).collect(),
     }
 }
 
@@ -427,6 +459,7 @@ pub fn without_program(job: &Job) -> Job {
         user: _,
         uris: _,
         fetch: _,
+        // Its mounts are copied below.
         container: _,
         network: _,
         network_group: _,
@@ -469,6 +502,13 @@ pub fn without_program(job: &Job) -> Job {
     bare.epsilon = *epsilon;
     bare.disabled = *disabled;
     bare.high_priority = *high_priority;
+    if !job.mounts().is_empty() {
+        bare.container = Some(Container {
+            kind: ContainerKind::Mesos,
+            mounts: job.mounts().to_vec(),
+            ..Container::default()
+        });
+    }
     for (index, name) in secrets.names().into_iter().enumerate() {
         let alias = alloc::format!("SECRET_{index}");
         bare.secrets.sources.insert(alias.clone(), name.into());

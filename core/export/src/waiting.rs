@@ -30,6 +30,15 @@ fn size(needs: &Needs) -> Size {
     [needs.cpus, needs.mem, needs.disk, gpus]
 }
 
+/// What one task needs, without its volumes and ports.
+pub(crate) fn amounts_of(needs: &Needs) -> Quantities {
+    let mut amounts = Quantities::ZERO;
+    for (name, amount) in NAMES.into_iter().zip(size(needs)) {
+        amounts.add_milli(&Arc::from(name), amount.milli());
+    }
+    amounts
+}
+
 /// Finds the submissions that would not even fit on empty agents. The queue knows them too, but
 /// does not store that.
 struct EmptyAgents {
@@ -81,10 +90,7 @@ pub(crate) fn add_up_to_max(sum: &mut Quantities, amounts: &Quantities, count: u
 impl Export {
     /// Adds `count` waiting tasks that may start in one of `roles`.
     pub(crate) fn add_waiting(&mut self, roles: &[Role], needs: &Needs, count: usize) {
-        let mut amounts = Quantities::ZERO;
-        for (name, amount) in NAMES.into_iter().zip(size(needs)) {
-            amounts.add_milli(&Arc::from(name), amount.milli());
-        }
+        let amounts = amounts_of(needs);
         if count == 0 || amounts.is_zero() {
             return;
         }

@@ -87,8 +87,8 @@ pub fn of_field(owner: &str, field: &str) -> Hidden {
         | (b"message", b"Problem")
         | (b"why", b"Invalid") => Hidden::Texts,
         (b"message" | b"why" | b"cause" | b"failure" | b"last_failure_cause", _) => Hidden::Quotes,
-        // The result of a procedure repeats why it has waited.
-        (b"text", b"End") => Hidden::Quotes,
+        // The notes and the result of a procedure repeat why it has waited.
+        (b"text", b"End" | b"Note") => Hidden::Quotes,
         (b"path", b"HealthCheck" | b"ReadinessCheck" | b"Probe") => Hidden::Query,
         (b"verbatim", b"TaskStatus") => Hidden::Status,
         (b"digest" | b"digests", _) | (b"taking", b"Compaction") => Hidden::Digests,

@@ -163,6 +163,23 @@ fn a_message_hides_what_it_quotes_even_if_it_is_cut() {
 }
 
 #[test]
+fn the_notes_and_the_result_of_a_procedure_hide_what_they_quote() {
+    use tepui_core::procedure::{Kind, Outcome, Phase, Procedure, ProcedureId, Start};
+    let start = Start {
+        id: ProcedureId::of(Kind::Drain, 1),
+        author: None,
+        timeout: Duration::ZERO,
+    };
+    let at = Now::default().wall;
+    let mut procedure = Procedure::new(start, Kind::Drain, Vec::new(), Phase::Replacing, at);
+    let why = "/shop: Failed to fetch 'https://me:hunter2@host/a': 404";
+    procedure.note(at, why);
+    procedure.finish(at, Outcome::TimedOut, why);
+    let recorded = format!("{:?}", again(&procedure, Some(Key([1, 2]))));
+    assert!(recorded.contains("/shop") && !recorded.contains("hunter2"));
+}
+
+#[test]
 fn a_directory_serves_one_process_and_a_useless_one_gets_ever_fewer_states() {
     let dir = tempfile::tempdir().unwrap();
     let first = Writer::start(recording(dir.path())).unwrap();

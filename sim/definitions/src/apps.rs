@@ -5,18 +5,27 @@ use crate::copy::{Copy, defects, existing_instances, open_agents};
 use crate::sources::{self, Source};
 use crate::{START, bad, refusals, validator};
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 use tepui_core::resources::Role;
 use tepui_core::scheduler::replicated::{Replicated, Step};
 use tepui_core::words::counted;
 use tepui_formats::marathon;
 use tepui_services::{App, AppChange, Change, Config, Mode, PathId, Request, Services};
 use tepui_sim::replicated::ReplicatedLogic;
-use tepui_sim::scenario::{AppStep, Apps, BadSetting, Behaviour, Scenario, apply, nearest};
-use tepui_sim_workloads::own::{AppOrder, AppScript, AppSettings, ExistingInstances, NetworkHosts};
+use tepui_sim::scenario::{
+    AppStep, Apps, BadSetting, Behaviour, Scenario, VolumeStep, apply, nearest,
+};
+use tepui_sim_workloads::own::{
+    AppOrder, AppScript, AppSettings, ExistingInstances, NetworkHosts, VolumeAction, VolumeOrder,
+};
 use tepui_workload::{Defaults, SecretVersions};
+
+/// The defaults of the steps that move or restore a volume.
+const COPY_TAKES: Duration = Duration::from_secs(5);
+const VOLUME_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Parses an app, a pod, a group or a list of them.
 ///
@@ -33,6 +42,8 @@ struct Reader {
     defaults: Defaults,
     /// The ids of all apps that were read so far.
     names: Vec<String>,
+    /// The full names of all named volumes so far.
+    volumes: BTreeSet<String>,
     secrets: BTreeMap<String, u64>,
     hints: Vec<String>,
     /// Whether any app is on the cluster network.
@@ -93,7 +104,61 @@ impl Reader {
             dry_run: false,
         };
         let answer = (self.validator).on_request(START, request, &mut Step::default());
+        self.note_volumes();
         answer.map(drop)
+    }
+
+    fn note_volumes(&mut self) {
+        let views = self.validator.named_volumes();
+        self.volumes
+            .extend(views.iter().map(|view| view.id.shown()));
+    }
+
+    /// Resolves the step under the key `move_volume` or `restore_volume`.
+    fn volume_order(
+        &self,
+        scenario: &Scenario,
+        step: &VolumeStep,
+        is_move: bool,
+    ) -> Result<AppOrder, String> {
+        let key = if is_move {
+            "move_volume"
+        } else {
+            "restore_volume"
+        };
+        let owner = match (&step.volume, &step.app) {
+            (Some(_), None) if step.from.is_some() => {
+                return Err(format!("{key}: `from` is an option of `app`"));
+            }
+            (Some(name), None) => match PathId::of_volume_name(name) {
+                Some(id) if self.volumes.contains(&id.shown()) => id,
+                _ => return Err(format!("{key}: no group defines the volume '{name}'")),
+            },
+            (None, Some(app)) => self.id(key, app)?,
+            _ => {
+                return Err(format!(
+                    "{key} needs either `volume: /shop/data` or `app: /db`"
+                ));
+            }
+        };
+        let agents = scenario.cluster.agent_names();
+        let node = |host: &Option<String>| match host {
+            Some(host) => agent_node(key, host, &agents).map(Some),
+            None => Ok(None),
+        };
+        let action = match (node(&step.to)?, is_move) {
+            (Some(to), true) => VolumeAction::Move(to),
+            (None, true) => return Err(format!("{key} needs the agent `to`")),
+            (to, false) => VolumeAction::Restore(to),
+        };
+        Ok(AppOrder::Volume(VolumeOrder {
+            action,
+            owner,
+            from: node(&step.from)?,
+            copy_takes: step.copy_takes.map_or(COPY_TAKES, |span| span.0),
+            timeout: step.timeout.map_or(VOLUME_TIMEOUT, |span| span.0),
+            may_fail: step.may_fail,
+        }))
     }
 
     /// Resolves an app name that appears under the scenario key `key`.
@@ -101,6 +166,24 @@ impl Reader {
         let id = PathId::parse(name).ok();
         let id = id.filter(|id| self.names.iter().any(|known| known == id.as_str()));
         id.ok_or_else(|| sources::unknown(key, name, &self.names))
+    }
+}
+
+/// The name of the node that `host` stands for. `agents` has the numbers of the agents by name, and
+/// `key` is for messages.
+fn agent_node(
+    key: &str,
+    host: &str,
+    agents: &BTreeMap<String, Vec<u32>>,
+) -> Result<String, String> {
+    match agents.get(host).map(Vec::as_slice) {
+        Some([number]) => Ok(format!("agent-{number}")),
+        Some(_) => Err(format!("{key}: several agents are on {host}: use agent-N")),
+        None => {
+            let near = nearest(host, agents.keys().map(String::as_str));
+            let hint = near.map_or(String::new(), |near| format!(": did you mean '{near}'?"));
+            Err(format!("{key}: no agent is called '{host}'{hint}"))
+        }
     }
 }
 
@@ -166,10 +249,12 @@ fn script(
         validator: copied.unwrap_or_else(|| validator_with_network(&config)),
         defaults: defaults.unwrap_or(keys),
         names: copied_ids.iter().map(PathId::to_string).collect(),
+        volumes: BTreeSet::new(),
         secrets: BTreeMap::new(),
         hints: Vec::new(),
         uses_network: false,
     };
+    reader.note_volumes();
     let sources = sources::collect(directory, &entry.files, &entry.definitions)
         .map_err(|error| error.to_string())?;
     if let Some(job) = sources.iter().find(|source| source.is_job()) {
@@ -240,6 +325,8 @@ fn add_steps(
             AppStep::Scale(app, instances) => AppOrder::Scale(reader.id("scale", app)?, *instances),
             AppStep::Restart(app) => AppOrder::Restart(reader.id("restart_app", app)?),
             AppStep::RollBack(app) => AppOrder::RollBack(reader.id("roll_back", app)?),
+            AppStep::MoveVolume(step) => reader.volume_order(scenario, step, true)?,
+            AppStep::RestoreVolume(step) => reader.volume_order(scenario, step, false)?,
         };
         script.steps.insert(index, order);
     }
@@ -269,22 +356,13 @@ fn place(
     }
     let agents = scenario.cluster.agent_names();
     for (app, hosts) in &entry.placed {
-        let agent = |host: &String| match agents.get(host).map(Vec::as_slice) {
-            Some([number]) => Ok(format!("agent-{number}")),
-            Some(_) => Err(format!(
-                "placed: {app}: several agents are on {host}: use agent-N"
-            )),
-            None => {
-                let near = nearest(host, agents.keys().map(String::as_str));
-                let hint = near.map_or(String::new(), |near| format!(": did you mean '{near}'?"));
-                Err(format!("placed: {app}: no agent is called '{host}'{hint}"))
-            }
-        };
+        let key = format!("placed: {app}");
+        let agent = |host: &String| agent_node(&key, host, &agents);
         let hosts = hosts.iter().map(agent).collect::<Result<_, _>>()?;
         script.placed.insert(reader.id("placed", app)?, hosts);
     }
     let mut apps = Vec::new();
-    let mut too_many = None;
+    let mut invalid = None;
     for change in &mut script.first {
         change.each_app(&mut |app| {
             let mut placed = script.placed.get(&app.id).map_or(0, Vec::len) as u32;
@@ -292,10 +370,16 @@ fn place(
             if app.every_agent && placed > 0 {
                 placed = app.instances.max(1);
             }
-            if placed > app.instances {
+            if placed > 0 && app.has_mounts() {
+                invalid = Some(format!(
+                    "placed: {} runs on the host of its named volume: choose that with a \
+                     constraint",
+                    app.id
+                ));
+            } else if placed > app.instances {
                 let id = &app.id;
                 let count = counted(&app.instances, "instance");
-                too_many = Some(format!("placed: {id} has {count}, not {placed}"));
+                invalid = Some(format!("placed: {id} has {count}, not {placed}"));
             } else if placed < app.instances {
                 // The number of placed instances may be below the app's autoscaling minimum. So
                 // autoscaling is turned off at first, and the later change restores the whole
@@ -311,5 +395,5 @@ fn place(
     }
     let mode = Mode::Update;
     script.rest = (!apps.is_empty()).then_some(Change::Apps { apps, mode });
-    too_many.map_or(Ok(()), Err)
+    invalid.map_or(Ok(()), Err)
 }

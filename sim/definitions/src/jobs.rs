@@ -8,6 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use tepui_core::frameworks::Script;
+use tepui_core::message::directives::Directives;
+use tepui_core::model::VolumeDirectory;
 use tepui_core::scheduler::replicated::{Replicated, Step};
 use tepui_formats::{Hints, chronos};
 use tepui_jobs::{Config, Job, Post, Request, Schedule, Trigger};
@@ -69,9 +71,27 @@ fn read(
         }
         jobs.push((Arc::new(job), how));
     }
+    assume_volumes(validator, &jobs);
     let posts = jobs.iter().map(|(job, _)| Post::from(Job::clone(job)));
     let answer = validator.on_request(START, Request::Post(posts.collect()), &mut Step::default());
     answer.map(|_| jobs).map_err(|error| error.to_string())
+}
+
+/// Lets the validator accept the named volumes of `jobs`. Only the run shows whether they exist.
+fn assume_volumes(validator: &mut tepui_jobs::Jobs, jobs: &[JobVersion]) {
+    let mounts = jobs.iter().flat_map(|(job, _)| job.mounts());
+    let names = BTreeSet::from_iter(mounts.map(|mount| mount.volume.clone()));
+    if names.is_empty() {
+        return;
+    }
+    let directives = Directives {
+        volumes: Some(Arc::new(VolumeDirectory {
+            unplaced: names.into_iter().collect(),
+            ..VolumeDirectory::default()
+        })),
+        ..Directives::default()
+    };
+    validator.on_directives(START, &directives, &mut Step::default());
 }
 
 pub(crate) fn logic(

@@ -5,6 +5,7 @@
 
 mod apps;
 mod copy;
+mod hosts;
 mod jobs;
 mod refusals;
 mod sources;
@@ -52,6 +53,7 @@ pub fn schedulers() -> Schedulers {
     tepui_sim_workloads::schedulers()
         .with_definitions(apps::logic, jobs::logic)
         .with_copies(copy::initial_state)
+        .with_host_planner(hosts::PLANNER)
 }
 
 /// A scheduler without a cluster, which only validates requests.

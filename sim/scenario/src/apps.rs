@@ -1,7 +1,7 @@
 //! The user's own apps and jobs: their definitions, how their programs behave, and the steps that
 //! change them.
 
-use crate::units::{Chance, SpanRange};
+use crate::units::{Chance, Span, SpanRange};
 use crate::{Action, Scale, Settings, Target};
 use serde::Deserialize;
 use serde_json::Value;
@@ -141,6 +141,31 @@ pub enum AppStep {
     RollBack(String),
     /// Replaces all instances of the app with this id.
     Restart(String),
+    /// Starts the operation of `tepui volumes move`.
+    MoveVolume(VolumeStep),
+    /// Starts the operation of `tepui volumes restore` from a file.
+    RestoreVolume(VolumeStep),
+}
+
+/// The volume that an operation moves or restores. Set either `volume` or `app`.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub struct VolumeStep {
+    /// The full name of a named volume, such as `/shop/data`. A move takes its whole set along.
+    pub volume: Option<String>,
+    /// The id of an app that has volumes of its own.
+    pub app: Option<String>,
+    /// With `app`: the agent of the instance, if the app has several.
+    pub from: Option<String>,
+    /// The agent of the new volume. A move requires it. Otherwise the scheduler chooses.
+    pub to: Option<String>,
+    /// How long the copy or the upload of one volume takes. The default is 5s.
+    pub copy_takes: Option<Span>,
+    /// The command's `--timeout`, which limits each wait, but not the copy. The default is 10min.
+    pub timeout: Option<Span>,
+    /// Lets the run pass even if the operation is refused, fails or times out.
+    pub may_fail: bool,
 }
 
 /// Changes the number of instances of a `service` or of an app.

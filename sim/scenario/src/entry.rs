@@ -6,7 +6,7 @@ use super::step::{
     Action, AppendStep, ClockDrift, ClockJump, Clog, CloneStep, Condition, Disk, Repeat,
     RollingRestart, Script, Step, Trigger,
 };
-use super::{AppStep, Deploy, MastersStep, Misbehave, OperatorStep, Partition, Target};
+use super::{AppStep, Deploy, MastersStep, Misbehave, OperatorStep, Partition, Target, VolumeStep};
 use crate::units::Span;
 use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -34,6 +34,7 @@ pub const OCCURRENCES: &[&str] = &[
     "operator-refused",
     "operation-started",
     "operation-stopping",
+    "operation-copying",
     "operation-draining",
     "operation-removing-master",
     "operation-revoking",
@@ -124,6 +125,10 @@ pub(super) struct StepEntry {
     roll_back: Option<String>,
     /// Replaces all instances of the app with this id, as `tepui restart` does.
     restart_app: Option<String>,
+    /// Moves a volume to another agent, as `tepui volumes move` does.
+    move_volume: Option<VolumeStep>,
+    /// Replaces a volume's data, as `tepui volumes restore` does with a saved file.
+    restore_volume: Option<VolumeStep>,
     /// Frameworks hoard offers, flood the leader, or stop acknowledging updates.
     misbehave: Option<Misbehave>,
     fail_tasks: Option<Target>,
@@ -226,6 +231,10 @@ impl StepEntry {
             self.deploy.map(AppStep::Deploy).map(Action::Apps),
             self.roll_back.map(AppStep::RollBack).map(Action::Apps),
             self.restart_app.map(AppStep::Restart).map(Action::Apps),
+            self.move_volume.map(AppStep::MoveVolume).map(Action::Apps),
+            self.restore_volume
+                .map(AppStep::RestoreVolume)
+                .map(Action::Apps),
             self.misbehave.map(Action::Misbehave),
             self.fail_tasks.map(Action::FailTasks),
             self.fail_checks.map(Action::FailChecks),

@@ -29,7 +29,7 @@ pub mod units;
 mod variant;
 mod workload;
 
-pub use apps::{AppStep, Apps, Behaviour, Deploy, Jobs, Misbehave, Misbehaviour};
+pub use apps::{AppStep, Apps, Behaviour, Deploy, Jobs, Misbehave, Misbehaviour, VolumeStep};
 pub use cluster::{AgentGroup, Agents, Clocks, Cluster, Disks, Kind, Net, Release};
 pub use entry::OCCURRENCES;
 pub use expect::{Always, AtMost, COUNTS, Core, Eventually, Expect, GOALS, Liveness, Within};

@@ -150,7 +150,7 @@ pub(crate) struct OperatorEntry {
     start_first: bool,
     /// With `drain`: first moves or stops the tasks of routed apps, as plain `tepui drain` does.
     routed_first: bool,
-    /// Moves instances, as `tepui rebalance` does with its plan.
+    /// Moves instances, as `tepui rebalance` does with its plan. An empty list lets it plan.
     rebalance: Option<Vec<RebalanceMove>>,
     /// Removes a host with these agents and at most one master, as `tepui hosts remove` does.
     remove_host: Option<Target>,

@@ -198,6 +198,8 @@ impl Action {
             Action::Apps(AppStep::Deploy(_)) => "deploy",
             Action::Apps(AppStep::RollBack(_)) => "roll_back",
             Action::Apps(AppStep::Restart(_)) => "restart_app",
+            Action::Apps(AppStep::MoveVolume(_)) => "move_volume",
+            Action::Apps(AppStep::RestoreVolume(_)) => "restore_volume",
             Action::Misbehave(_) => "misbehave",
             Action::FailTasks(_) => "fail_tasks",
             Action::FailChecks(_) => "fail_checks",

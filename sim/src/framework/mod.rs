@@ -4,10 +4,12 @@
 //! [`known`], and [`Schedulers`] adds logics from other crates.
 
 mod known;
+mod planner;
 pub mod reserver;
 mod schedulers;
 
 pub use known::BuiltIn;
+pub use planner::{HostPlanner, NoPlan, Planning};
 pub use schedulers::{OwnLogic, Schedulers};
 
 use std::any::Any;

@@ -1,6 +1,6 @@
 //! Lets scenarios start schedulers of other crates by name.
 
-use super::{CustomChecks, Framework, Simulated, Start};
+use super::{CustomChecks, Framework, HostPlanner, Simulated, Start};
 use crate::replicated::{ReplicatedLogic, Users};
 use crate::scenario::{self, Apps, BadSetting, Jobs, Scenario, Settings, nearest};
 use serde::Serialize;
@@ -74,6 +74,7 @@ pub struct Schedulers {
     replicated: BTreeMap<String, Configure<ReplicatedLogic>>,
     pub(crate) readers: Option<(Reader<Apps>, Reader<Jobs>)>,
     pub(crate) copy_reader: Option<CopyReader>,
+    pub(crate) host_planner: Option<HostPlanner>,
     command: Option<&'static str>,
     elsewhere: Option<Elsewhere>,
 }
@@ -175,6 +176,14 @@ impl Schedulers {
     #[must_use]
     pub fn with_copies(mut self, reader: CopyReader) -> Schedulers {
         self.copy_reader = Some(reader);
+        self
+    }
+
+    /// Makes drains, rebalances and removals use the plans of the commands.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn with_host_planner(mut self, planner: HostPlanner) -> Schedulers {
+        self.host_planner = Some(planner);
         self
     }
 

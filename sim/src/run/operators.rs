@@ -5,6 +5,8 @@ use super::procedures::ProcedureStep;
 use super::{Planned, Run, wording};
 use crate::machine::{SimNode, Spec};
 use crate::node::NodeIndex;
+use crate::replicated::ClusterEvent;
+use crate::replicated::Finding;
 use crate::scenario::{OperatorStep, Target};
 use crate::time::SimTime;
 use crate::world::Delivery;
@@ -116,6 +118,8 @@ pub(super) struct Operators {
     pub(super) drained: BTreeSet<NodeIndex>,
     /// The procedures that steps have started.
     pub(super) procedures: Vec<ProcedureStep>,
+    /// The results of the steps whose plan has started no procedure.
+    pub(super) unstarted: Vec<Finding>,
 }
 
 impl Run<'_> {
@@ -414,6 +418,10 @@ impl Run<'_> {
             return;
         }
         self.operators.orders.remove(&number);
+        if let Want::Ask(request) = &order.what {
+            let event = ClusterEvent::Answered(request, answer);
+            self.world.inform_of_cluster(event, None);
+        }
         match order.what {
             Want::Up(nodes) => {
                 self.are_up(&nodes);

@@ -7,7 +7,7 @@ use super::initial::Initial;
 use super::replicated;
 use super::targets::has_attribute;
 use crate::disk::DiskConfig;
-use crate::framework::{FrameworkSpec, Schedulers};
+use crate::framework::{FrameworkSpec, HostPlanner, Schedulers};
 use crate::machine::AgentSpec;
 use crate::net::NetworkConfig;
 use crate::scenario::{
@@ -55,6 +55,7 @@ pub struct Plan {
     pub(super) frameworks: Vec<Framework>,
     pub(super) replicated: Vec<replicated::Scheduler>,
     pub(super) initial: Option<Arc<Initial>>,
+    pub(super) host_planner: Option<HostPlanner>,
     pub(super) network: NetworkConfig,
     pub(super) disks: DiskConfig,
     /// The names of the scenario's variants that this plan includes.
@@ -186,6 +187,7 @@ impl Plan {
             frameworks,
             replicated,
             initial,
+            host_planner: schedulers.host_planner,
             network: builder.network(),
             disks: builder.disks(),
             active: variants

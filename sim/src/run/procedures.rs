@@ -3,6 +3,7 @@
 
 use super::Run;
 use super::operators::Want;
+use crate::framework::{NoPlan, Planning};
 use crate::machine::SimNode;
 use crate::node::NodeIndex;
 use crate::replicated::Finding;
@@ -22,6 +23,9 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The default of `tepui rebalance --at-once`.
 const AT_ONCE: u16 = 3;
+
+/// How many steps without a procedure are listed, because a step may repeat indefinitely.
+const UNSTARTED_MAX: usize = 100;
 
 /// A step that has started a procedure.
 #[derive(Debug)]
@@ -116,19 +120,57 @@ impl Run<'_> {
         let Some(agents) = self.registered_agents(target, since) else {
             return false;
         };
-        let without_capacity = Vec::new();
-        let method = DrainMethod::RoutedFirst { without_capacity };
+        let ids = Vec::from_iter(agents.iter().map(|(_, id)| id.clone()));
+        let method = match (self.plan.host_planner, self.planning()) {
+            (Some(planner), Some(planning)) => (planner.routed_first)(planning, &ids),
+            (Some(_), None) => return false,
+            (None, _) => DrainMethod::RoutedFirst {
+                without_capacity: Vec::new(),
+            },
+        };
         self.launch_drain(agents, method, config, options);
         true
     }
 
+    /// `None` while no master leads.
+    fn planning(&self) -> Option<Planning<'_>> {
+        let node = self.world.node(self.leader()?);
+        let Some(SimNode::Master(master)) = &node.machine else {
+            return None;
+        };
+        master.leading()?;
+        Some(Planning {
+            master,
+            now: node.clock.read(self.world.now).wall,
+            apps: self.name_of_apps(),
+        })
+    }
+
+    /// Records the result of a step that starts no procedure.
+    fn start_nothing(&mut self, demand: String, found: String, is_broken: bool) {
+        self.announce(&format!("{demand}: {found}"));
+        let all = &mut self.operators.unstarted;
+        let is_first = is_broken && all.iter().all(|one| one.broken_at.is_none());
+        if is_first || all.len() < UNSTARTED_MAX {
+            all.push(Finding {
+                demand,
+                found,
+                broken_at: is_broken.then(|| self.world.now.since(SimTime::ZERO)),
+            });
+        }
+    }
+
+    fn name_of_apps(&self) -> Option<&str> {
+        let mut workload = self.plan.scenario.workload.iter();
+        workload.find_map(|entry| match entry {
+            Workload::Apps(apps) => Some(apps.name.as_str()),
+            _ => None,
+        })
+    }
+
     /// The framework of the workload `apps`, once the leader has stored it.
     fn framework_of_apps(&self) -> Option<FrameworkId> {
-        let mut workload = self.plan.scenario.workload.iter();
-        let name = workload.find_map(|entry| match entry {
-            Workload::Apps(apps) => Some(&apps.name),
-            _ => None,
-        })?;
+        let name = self.name_of_apps()?;
         let record = self
             .world
             .registry(self.leader()?)?
@@ -160,6 +202,25 @@ impl Run<'_> {
                 is_constrained: false,
             });
         }
+        if let Some(planner) = self.plan.host_planner
+            && planned.is_empty()
+        {
+            let Some(planning) = self.planning() else {
+                return false;
+            };
+            match (planner.rebalance)(planning) {
+                Ok(found) if found.is_empty() => {
+                    self.start_nothing("rebalance".into(), "no move helps".into(), false);
+                    return true;
+                }
+                Ok(found) => moves = found,
+                Err(NoPlan(why)) => {
+                    let found = format!("refused: {why}");
+                    self.start_nothing("rebalance".into(), found, !options.may_fail);
+                    return true;
+                }
+            }
+        }
         self.launch(Launch {
             name: format!("rebalance {}", counted(&moves.len(), "task")),
             order: HostOrder::Rebalance(RebalanceOrder {
@@ -179,11 +240,24 @@ impl Run<'_> {
     pub(super) fn remove_host(&mut self, target: &Target, options: OperationOptions) -> bool {
         let nodes = self.resolve(target);
         let timeout = options.timeout.unwrap_or(TIMEOUT);
-        let Some(removal) = self.world.removal_of(&nodes, timeout) else {
+        let Some(mut removal) = self.world.removal_of(&nodes, timeout) else {
             return false;
         };
+        let name = format!("remove_host {}", self.names(&nodes));
+        if let Some(planner) = self.plan.host_planner {
+            let Some(planning) = self.planning() else {
+                return false;
+            };
+            match (planner.removal)(planning, removal) {
+                Ok(decided) => removal = decided,
+                Err(NoPlan(why)) => {
+                    self.start_nothing(name, format!("refused: {why}"), !options.may_fail);
+                    return true;
+                }
+            }
+        }
         self.launch(Launch {
-            name: format!("remove_host {}", self.names(&nodes)),
+            name,
             order: HostOrder::Remove(removal),
             options: OperationOptions {
                 timeout: Some(timeout),
@@ -194,7 +268,7 @@ impl Run<'_> {
         true
     }
 
-    /// Cancels the procedures that have not ended, whoever has started them.
+    /// Cancels the procedures that have not ended, including those of simulated users.
     pub(super) fn cancel_procedures(&mut self, reactivate: bool) {
         let seen = self.world.observer.procedures.seen();
         let open = seen.iter().filter(|(_, one)| one.is_open());
@@ -246,7 +320,8 @@ impl Run<'_> {
 
     pub(super) fn procedure_findings(&self) -> impl Iterator<Item = Finding> + '_ {
         let steps = self.operators.procedures.iter();
-        steps.filter_map(|step| self.finding_of(step))
+        let started = steps.filter_map(|step| self.finding_of(step));
+        started.chain(self.operators.unstarted.iter().cloned())
     }
 
     fn finding_of(&self, step: &ProcedureStep) -> Option<Finding> {

@@ -1,6 +1,7 @@
 //! The simulated users that `tepui sim` contains: those who run a scenario's `apps` and `jobs`, and
 //! the logics that the guides describe. Code that only tests Tepui belongs in `tepui-sim-checks`.
 
+pub mod agent_calls;
 mod ledger;
 pub mod network;
 pub mod own;
@@ -9,7 +10,15 @@ mod sharing;
 use tepui_sim::framework::Schedulers;
 
 /// The names of the logics in `tepui-sim-checks`, which `tepui sim` does not contain.
-pub const CHECKS: &[&str] = &["job_burst", "jobs", "network", "operator", "services"];
+pub const CHECKS: &[&str] = &[
+    "job_burst",
+    "jobs",
+    "network",
+    "operator",
+    "services",
+    "site",
+    "site_jobs",
+];
 
 /// The shell command that runs scenarios with [`CHECKS`].
 pub const CHECKS_COMMAND: &str =

@@ -15,7 +15,7 @@ use tepui_jobs::{Job, JobName, Trigger};
 use tepui_workload::{Container, ContainerKind, NamedNetwork, Network};
 
 #[track_caller]
-fn shortfall(verdict: Verdict) -> Shortfall {
+pub(super) fn shortfall(verdict: Verdict) -> Shortfall {
     match verdict {
         Verdict::DoesNotFit(mut all) if all.len() == 1 => all.remove(0),
         other => panic!("{other:?}"),

@@ -123,7 +123,7 @@ impl Survey {
         let present = tasks.filter(|one| one.application == task.application);
         // An instance whose volume already exists must wait for that volume's agent.
         let has_all_volumes = app.rules.app.is_resident() && present.count() >= app.instances;
-        if has_all_volumes || !app.is_modelled() {
+        if has_all_volumes || app.rules.app.has_mounts() || !app.is_modelled() {
             return Err(NoRebalance::NotModelled);
         }
         let tasks = vec![task; waiting];

@@ -28,6 +28,8 @@ pub enum Kind {
     Autoscaled,
     Secret,
     MissingSecret,
+    /// The only writer of a named volume. Only other kinds turn into it.
+    OnlyWriter,
 }
 
 impl Kind {
@@ -110,6 +112,7 @@ impl Drawn {
         new["cmd"] = "serve 2".into();
         match rng.below(5) {
             0 => new["cpus"] = cpus.into(),
+            1 if self.kind == Kind::OnlyWriter => {}
             1 => new["instances"] = (1 + rng.below(5)).into(),
             2 if self.kind == Kind::Volume => {
                 let size = pick(rng, &[20, 150, 400]);
@@ -137,7 +140,7 @@ fn add_rules(rng: &mut Rng, app: &mut Value, kind: Kind, number: usize) {
         app["env"] = json!({ "PASSWORD": { "secret": "s" } });
     };
     match kind {
-        Kind::Plain | Kind::TeamRole => {}
+        Kind::Plain | Kind::TeamRole | Kind::OnlyWriter => {}
         Kind::Secret => with_secret(SECRET),
         Kind::MissingSecret => with_secret("missing"),
         Kind::OnePerHost => app["constraints"] = json!([["hostname", "UNIQUE"]]),

@@ -65,6 +65,7 @@ fn draw_action(
             return (Action::Drain { host, starts_first }, None);
         }
         9 => return (Action::Lose(pick(rng, hosts)), None),
+        _ if app.kind == Kind::OnlyWriter => Action::Restart(app.id),
         _ => Action::Scale(app.id, 1 + rng.below(6) as u32),
     };
     (action, Some(app.kind))
@@ -87,6 +88,14 @@ impl Change {
                 force: false,
             };
             let features = cluster.features.iter().chain(&["a run of a job"]);
+            return Some((change, features.map(ToString::to_string).collect()));
+        }
+        if cluster.has_named_volumes && rng.chance(1, 3) {
+            let change = Change {
+                action: Action::Run(crate::named::draw_group(rng)),
+                force: false,
+            };
+            let features = cluster.features.iter().chain(&["a new set of volumes"]);
             return Some((change, features.map(ToString::to_string).collect()));
         }
         let app = pick(rng, &cluster.apps);
@@ -119,7 +128,12 @@ impl Change {
             Action::Scale(app, count) => json!({ "scale": { "app": app, "instances": count } }),
             Action::Restart(app) => json!({ "restart_app": app }),
             Action::Drain { host, starts_first } => {
-                json!({ "operator": { "drain": host, "start_first": starts_first } })
+                let method = if *starts_first {
+                    "start_first"
+                } else {
+                    "routed_first"
+                };
+                json!({ "operator": { "drain": host, method: true } })
             }
             Action::Lose(host) => json!({ "power_cut": host }),
         }

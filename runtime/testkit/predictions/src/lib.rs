@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `cluster`, `apps`, `change` | generate clusters with quotas, regions, constraints and ports |
 //! | `network` | puts some of the simulated clusters on the cluster network |
+//! | `named` | gives the apps of some clusters named volumes |
 //! | `sharing` | fills some clusters with batch work, which may be preemptible |
 //! | `operated` | generates histories and changes with the simulator's random operator |
 //! | `simulated`, `tools` | run a case in the simulator, and call the tools in this process |
@@ -17,6 +18,7 @@
 mod apps;
 mod change;
 mod cluster;
+mod named;
 mod network;
 mod operated;
 pub mod real;
@@ -52,6 +54,13 @@ const NETWORK_EVERY: u64 = 5;
 
 /// One in this many seeds has batch work, unless it uses the random operator.
 const SHARING_EVERY: u64 = 4;
+
+/// One in this many seeds has named volumes, unless it uses the random operator.
+const NAMED_VOLUMES_EVERY: u64 = 7;
+
+const fn has_named_volumes(seed: u64) -> bool {
+    seed % NAMED_VOLUMES_EVERY == 1
+}
 
 /// Whether the cluster of a seed is shared with batch work.
 #[must_use]
@@ -90,6 +99,9 @@ fn drawn_case(seed: u64, directory: &Path) -> Result<Option<Case>, String> {
     let mut cluster = Cluster::draw(&mut rng, "host-");
     if seed.is_multiple_of(NETWORK_EVERY) {
         cluster.add_network(&mut rng.fork("network"));
+    }
+    if has_named_volumes(seed) {
+        cluster.add_named_volumes(&mut rng.fork("named volumes"));
     }
     if has_sharing(seed) {
         cluster.add_sharing(&mut rng.fork("sharing"), true);

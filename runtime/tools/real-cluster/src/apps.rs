@@ -208,6 +208,9 @@ impl Trial<'_> {
                 }
                 ("roll_back", vec![app])
             }
+            AppStep::MoveVolume(_) | AppStep::RestoreVolume(_) => {
+                unreachable!("a scenario with such a step is refused")
+            }
         };
         apps.sort();
         let name = match &apps[..] {

@@ -67,6 +67,8 @@ fn stand_in(app: &App) -> Result<Value, &'static str> {
     let is_mapped = app.network != Network::Host;
     if app.is_resident() {
         return Err("persistent volumes");
+    } else if app.has_mounts() {
+        return Err("named volumes");
     } else if app.naming.has_identity {
         return Err("\"stableIdentity\"");
     } else if app.every_agent {

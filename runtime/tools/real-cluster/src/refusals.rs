@@ -213,6 +213,7 @@ fn of_step(step: &Step) -> [Option<String>; 4] {
         Action::Scale(Scale { instances, .. }) | Action::Apps(AppStep::Scale(_, instances)) => {
             over("instances", (*instances).into(), RUNNING_MAX)
         }
+        Action::Apps(AppStep::MoveVolume(_) | AppStep::RestoreVolume(_)) => Some(name.to_owned()),
         Action::Crash(_)
         | Action::PowerCut(_)
         | Action::Start(_)

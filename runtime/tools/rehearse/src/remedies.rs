@@ -300,12 +300,12 @@ fn spread(runner: &Runner<'_>, change: &Change, run: &RunResult) -> Option<Strin
         0 => return None,
         // Do not suggest more instances for an app with a persistent volume, because a second
         // instance would start with an empty volume.
-        _ if service.app().is_resident() && change.losses.is_empty() => {
+        _ if service.app().is_bound_to_host() && change.losses.is_empty() => {
             format!(
                 "Move the data of {id} first, with `tepui volumes move`: it cannot leave alone."
             )
         }
-        _ if service.app().is_resident() => {
+        _ if service.app().is_bound_to_host() => {
             format!(
                 "Back up the data of {id} with `tepui volumes save`: it exists only on that \
                      host."

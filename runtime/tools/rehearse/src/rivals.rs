@@ -17,7 +17,7 @@ pub fn uncertainty(cluster: &Cluster, change: &Change, seeds: &[u64]) -> Option<
     // The scheduler keeps searching for existing tasks as long as an unknown one may run on a
     // disconnected agent. The outcome for a changed app with persistent volumes is then uncertain.
     if is_searching
-        && let Some(app) = changed.find(|app| app.is_resident())
+        && let Some(app) = changed.find(|app| app.is_bound_to_host())
         && agents.any(|id| !cluster.export.answers(id))
     {
         return Some(rescued(app));
@@ -27,7 +27,7 @@ pub fn uncertainty(cluster: &Cluster, change: &Change, seeds: &[u64]) -> Option<
         .values()
         .filter(|one| is_searching && one.waits())
         .map(Service::app)
-        .filter(|app| app.is_resident());
+        .filter(|app| app.is_bound_to_host());
     let searched = waiting.find(|app| !change.orders.after.contains_key(app.id.as_str()));
     let hit = other_framework(cluster, change, seeds);
     // A waiting app with persistent volumes whose tasks keep failing will reserve resources when it
@@ -40,7 +40,10 @@ pub fn uncertainty(cluster: &Cluster, change: &Change, seeds: &[u64]) -> Option<
     // same time as the new apps request theirs.
     let races = !change.orders.removed.is_empty() && cluster.apps.values().any(Service::waits);
     let holder = app_with_hold(cluster, change);
-    if searched.is_none() && hit.is_none() && holder.is_none() && !has_load && !races {
+    // The runs continue no procedure, so its apps take nothing on their new host.
+    let arrives = !cluster.export.procedures.arriving.is_empty();
+    let has_rival = has_load || races || arrives;
+    if searched.is_none() && hit.is_none() && holder.is_none() && !has_rival {
         return None;
     }
     let verdicts = verdicts(cluster, change, seeds)?;
@@ -76,7 +79,10 @@ pub fn uncertainty(cluster: &Cluster, change: &Change, seeds: &[u64]) -> Option<
     let race = races.then(|| Uncertainty::HiddenLoad.to_string());
     let held = holder.map(|id| format!("The change may need capacity that is held for {id}."));
     let rival = searched.map(rescued).or(hit.map(restarts));
-    rival.or(race).or(held)
+    let moved = arrives.then(|| {
+        "An operation is moving apps, which may need the capacity: see `tepui operations`.".into()
+    });
+    rival.or(race).or(held).or(moved)
 }
 
 /// An app for which the master holds capacity that the change could take. In the runs, that

@@ -33,6 +33,8 @@ pub fn simulated<'a>(cluster: &'a Cluster, change: &Change, seed: u64) -> BTreeS
     // An app that runs on every agent needs the scheduler to have seen all agents. A full agent is
     // never offered, so the scheduler sees it only through the tasks of other apps on it.
     let needs_all_agents = after.values().any(|app| app.every_agent);
+    // All apps of a set decide where its new volumes go, even if they are suspended.
+    let changes_mounts = after.values().any(tepui_services::App::has_mounts);
     let apps = cluster.apps.iter().filter(|(id, service)| {
         if change.is_alone && service.waits() && service.view.deployment.is_none() {
             return change.concerns(id, cluster, seed);
@@ -40,7 +42,9 @@ pub fn simulated<'a>(cluster: &'a Cluster, change: &Change, seed: u64) -> BTreeS
         // Simulate an unchanged app that has dependencies if several apps are changed, because a
         // chain of dependencies through it can determine their order.
         let links_apps = after.len() > 1 && !service.app().dependencies.is_empty();
-        !service.is_steady || needs_all_agents || links_apps || change.concerns(id, cluster, seed)
+        let may_share_volume = changes_mounts && service.app().has_mounts();
+        let is_needed = needs_all_agents || links_apps || may_share_volume;
+        !service.is_steady || is_needed || change.concerns(id, cluster, seed)
     });
     apps.map(|(id, _)| id.as_str()).collect()
 }

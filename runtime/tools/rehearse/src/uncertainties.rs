@@ -12,7 +12,7 @@ use tepui_core::resources::Role;
 use tepui_export::{AgentState, Export, Gap, Task};
 use tepui_formats::TaskIdParts;
 use tepui_services::placement::{Reliability, needs_by_default};
-use tepui_services::{App, Publication};
+use tepui_services::{App, PathId, Publication};
 use tepui_workload::{Census, DiskKind};
 
 /// Whether the export lists all secrets, so that an unlisted secret does not exist.
@@ -75,6 +75,7 @@ pub fn find(cluster: &Cluster, change: &Change, runs: usize) -> Vec<String> {
     }
     let is_removed = |machine: usize| seeds().any(|seed| change.removes(machine, seed));
     uncertainties.extend(unknown_apps(cluster, &is_removed));
+    uncertainties.extend(operation(cluster, change, &concerned, &is_removed));
     uncertainties.extend(job_after_upgrade(cluster, change));
     uncertainties.extend(unlisted_secrets(cluster, change));
     uncertainties.extend(unused_network(cluster, change));
@@ -115,6 +116,34 @@ fn unknown_apps(cluster: &Cluster, is_removed: &dyn Fn(usize) -> bool) -> Option
     let has_load = removed.any(|machine| !cluster.agent(machine).load.is_empty());
     (has_load && export.gaps.contains(&Gap::HiddenApps))
         .then(|| "Apps that you may not see can lose instances, and are not simulated.".into())
+}
+
+/// Returns an uncertainty if a procedure works on the apps, volumes or hosts of the change. The
+/// runs continue no procedure.
+fn operation(
+    cluster: &Cluster,
+    change: &Change,
+    concerned: &[&Service],
+    is_removed: &dyn Fn(usize) -> bool,
+) -> Option<String> {
+    let running = &cluster.export.procedures;
+    let mut ids: BTreeSet<PathId> = BTreeSet::new();
+    let current = concerned.iter().map(|one| one.app());
+    for app in current.chain(change.orders.after.values()) {
+        ids.insert(app.id.clone());
+        ids.extend(app.mounted_volumes());
+    }
+    let of_job = change.orders.job.iter().flat_map(|job| job.mounts());
+    ids.extend(of_job.filter_map(|mount| PathId::of_volume_name(&mount.volume)));
+    let held = ids.intersection(&running.held).next().map(PathId::shown);
+    let busy = (0..cluster.machines.len()).find(|machine| {
+        let id = &cluster.agent_ids[*machine];
+        let is_drained = change.drain.machines.contains(machine);
+        (running.data_agents.contains(id) && is_removed(*machine))
+            || (running.host_agents.contains(id) && is_drained)
+    });
+    let host = busy.map(|machine| cluster.machines[machine].host().to_owned());
+    Some(Uncertainty::Operation(held.or(host)?).to_string())
 }
 
 /// Returns an uncertainty if the change has both a job and a rolling update of an app. `tepui run`

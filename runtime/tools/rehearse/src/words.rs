@@ -287,37 +287,12 @@ pub fn assumed(cluster: &Cluster, change: &Change, run: &RunResult) -> Vec<Strin
     ));
     all.push("Masters and schedulers do not fail.".into());
     all.extend(crate::preemption::assumed(cluster, change));
-    all.extend(routed_drain(cluster, change));
     all.extend(adaptive(cluster, change, run));
     all.extend((run.apps.keys()).filter_map(|id| defect(&cluster.defects, id)));
     all.extend(cluster.export.gaps.iter().map(Gap::to_string));
     all.extend(cluster.notes.iter().cloned());
     all.extend(other_work(cluster, change, run.seed));
     all
-}
-
-/// Returns a sentence if the drain moves instances first. The runs predict no lack of capacity.
-fn routed_drain(cluster: &Cluster, change: &Change) -> Option<String> {
-    if change.starts_first {
-        return None;
-    }
-    let mut ids = Vec::new();
-    for (id, service) in &cluster.apps {
-        let app = service.app();
-        let is_routed = app.network.is_cluster() || !app.routing.published.is_empty();
-        let is_drained = |machine| change.drain.machines.contains(machine);
-        if is_routed && service.homes.iter().any(is_drained) {
-            ids.push(id.as_str());
-        }
-    }
-    if ids.is_empty() {
-        return None;
-    }
-    Some(format!(
-        "The drain first tries to move {} for up to two minutes. `tepui drain` waits only 10 s for \
-         replacements that it predicts not to fit.",
-        some(&ids)
-    ))
 }
 
 /// Whether an app without instances is scaled or restarted.

@@ -8,6 +8,7 @@ mod network;
 mod operators;
 mod refusals;
 mod verdicts;
+mod volumes;
 
 use std::path::PathBuf;
 use tepui_sim::run::{Options, Outcome, Plan, Run, Verdict};

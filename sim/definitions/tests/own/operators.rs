@@ -97,3 +97,35 @@ fn an_option_without_its_request_is_refused() {
     let message = parse("a.yaml", &text).unwrap_err().message;
     assert_eq!(message, "`start_first` needs the workload `apps`");
 }
+
+#[test]
+fn a_plain_drain_does_not_wait_for_a_replacement_that_cannot_fit() {
+    let app = "publish: [a.example], constraints: [[hostname, LIKE, 'agent-[12]'], \
+               [hostname, UNIQUE]]";
+    let drain = "drain: agent-1, routed_first: true";
+    let outcome = run(&scenario(app, drain, "liveness: { after: 1min }"), 1);
+    let found = failures(&outcome);
+    assert!(found.contains("1 of 2 instances are ready"), "{found}");
+    assert_eq!(outcome.counts["tasks_killed"], 1);
+}
+
+#[test]
+fn a_removal_is_refused_as_by_the_command() {
+    let app = "constraints: [[hostname, LIKE, 'agent-[12]'], [hostname, UNIQUE]]";
+    let outcome = run(&scenario(app, "remove_host: agent-1", ""), 1);
+    let found = failures(&outcome);
+    assert!(found.contains("refused: its tasks do not fit"), "{found}");
+    assert_eq!(outcome.counts["tasks_killed"], 0);
+}
+
+#[test]
+fn a_rebalance_without_moves_makes_its_own_plan() {
+    let text = "cluster: { agents: 2 }
+workload:
+  - apps:
+      definitions: [{ id: /a, cmd: x, instances: 4, cpus: 0.5 }]
+      placed: { /a: [agent-1, agent-1, agent-1, agent-1] }
+operations: [{ at: 20s, operator: { rebalance: [] } }]
+expect: { serving: { /a: 4 }, at_least: { tasks_killed: 1 } }";
+    passes(text, 1);
+}

@@ -26,6 +26,11 @@ use tepui_workload::SecretVersions;
 
 type Context<'a> = tepui_sim::replicated::Context<'a, Jobs>;
 
+/// How long a post waits for the named volumes of its jobs, which the workload `apps` may be about
+/// to define. After that, the scheduler refuses it.
+const VOLUMES_TAKE: Duration = Duration::from_secs(60);
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+
 /// A job's definition, and how its program behaves.
 pub type JobVersion = (Arc<Job>, Behaviour);
 
@@ -77,6 +82,8 @@ enum Due {
     Start,
     /// The start window of the job's next scheduled time ([`Window::next`]) may have closed.
     Window(JobName),
+    /// Check again whether the scheduler has the volumes of the first of [`JobUsers::unposted`].
+    Post,
 }
 
 /// The state of one `on_time` assertion.
@@ -104,6 +111,8 @@ struct JobUsers {
     agenda: Agenda<Due>,
     /// Pending requests, each labelled with the jobs that it posts.
     requests: Requests<Jobs, Vec<JobName>>,
+    /// The posts that wait for named volumes or behind such a post, each with the end of its wait.
+    unposted: VecDeque<(Vec<JobVersion>, Duration)>,
     jobs: BTreeMap<JobName, JobVersion>,
     windows: BTreeMap<JobName, Window>,
     overlaps: Overlaps,
@@ -137,8 +146,37 @@ fn why(cx: &Context<'_>, name: &str, due: Wall) -> String {
     }
 }
 
+/// Whether the jobs mount named volumes, and the scheduler would not accept them yet.
+fn awaits_volumes(cx: &Context<'_>, jobs: &[JobVersion]) -> bool {
+    if jobs.iter().all(|(job, _)| job.mounts().is_empty()) {
+        return false;
+    }
+    let posts = jobs.iter().map(|(job, _)| Post::from(Job::clone(job)));
+    let request = Request::Post(posts.collect());
+    cx.leader()
+        .is_none_or(|leader| leader.check(&request).is_err())
+}
+
 impl JobUsers {
     fn post(&mut self, cx: &mut Context<'_>, jobs: &[JobVersion]) {
+        self.unposted
+            .push_back((jobs.to_vec(), cx.now() + VOLUMES_TAKE));
+        if self.unposted.len() == 1 {
+            self.send_posts(cx);
+        }
+    }
+
+    fn send_posts(&mut self, cx: &mut Context<'_>) {
+        while let Some((jobs, wait_ends)) = self.unposted.pop_front() {
+            if cx.now() < wait_ends && awaits_volumes(cx, &jobs) {
+                self.unposted.push_front((jobs, wait_ends));
+                return cx.wake_after(LOOK_EVERY, self.agenda.add(Due::Post));
+            }
+            self.send_post(cx, &jobs);
+        }
+    }
+
+    fn send_post(&mut self, cx: &mut Context<'_>, jobs: &[JobVersion]) {
         let mut posts = Vec::new();
         for (job, behaviour) in jobs {
             let version = (Arc::clone(job), *behaviour);
@@ -212,6 +250,7 @@ impl Users for JobUsers {
             rng,
             agenda: Agenda::new(Due::Start),
             requests: Requests::new(),
+            unposted: VecDeque::new(),
             jobs: BTreeMap::new(),
             windows: (names.map(|name| (name.clone(), Window::default()))).collect(),
             overlaps: Overlaps::new(&settings.script.no_overlap),
@@ -242,6 +281,7 @@ impl Users for JobUsers {
     fn on_wake(&mut self, cx: &mut Context<'_>, token: u64) {
         match self.agenda.take(token) {
             Some(Due::Start) => self.post(cx, &Arc::clone(&self.script).first),
+            Some(Due::Post) => self.send_posts(cx),
             Some(Due::Window(name)) => self.check_window(cx, &name),
             None => self.requests.send(cx),
         }
@@ -331,14 +371,14 @@ impl Users for JobUsers {
     }
 
     fn missing(&self, cx: &Context<'_>) -> Option<String> {
-        if !self.requests.is_empty() {
+        if !self.requests.is_empty() || !self.unposted.is_empty() {
             return Some("a job has not been accepted yet".into());
         }
         let leader = cx.leader()?;
         let is_late = |why: &Waiting| {
             matches!(
                 why,
-                Waiting::Offer(_) | Waiting::Master | Waiting::Start { .. }
+                Waiting::Offer(_) | Waiting::Volume(_) | Waiting::Master | Waiting::Start { .. }
             )
         };
         let mut active = leader.jobs().filter(|status| !status.runs().is_empty());

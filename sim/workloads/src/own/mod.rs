@@ -11,7 +11,8 @@ pub(crate) mod requests;
 
 pub use crate::network::NetworkHosts;
 pub use apps::{
-    AppOrder, AppScript, AppSettings, Condition, Defects, Existing, ExistingInstances, refusal,
+    AppOrder, AppScript, AppSettings, Condition, Defects, Existing, ExistingInstances,
+    VolumeAction, VolumeOrder, refusal,
 };
 pub use jobs::{JobScript, JobSettings, JobVersion};
 

@@ -130,7 +130,14 @@ pub(super) fn read(
             role: Some(app.role.clone()),
             is_pinned: false,
         };
-        match rules.constraints() {
+        let mut constraints = rules.constraints();
+        if let Some(own) = &mut constraints
+            && app.definition.app.has_mounts()
+        {
+            own.extend(on_host_of_volumes(export, app));
+            obstacle = Some("a named volume");
+        }
+        match constraints {
             Some(own) if own.is_empty() => {}
             Some(own) => drop(state.snapshot.constraints.insert(application, own)),
             None => obstacle = Some("a constraint that the planner cannot read"),
@@ -151,6 +158,17 @@ pub(super) fn read(
         state.warnings.push(note);
     }
     Ok(all)
+}
+
+/// The constraint that keeps further instances of an app with its named volumes. While their host
+/// is unknown, the instances must at least share one.
+fn on_host_of_volumes(export: &Export, app: &AppPlacement) -> Option<Constraint> {
+    let agent = app.census.pinned().and_then(|id| export.agents.get(id));
+    let text = match agent {
+        Some(agent) => format!("hostname:CLUSTER:{}", agent.info.hostname),
+        None => "hostname:CLUSTER".into(),
+    };
+    text.parse().ok()
 }
 
 /// Chooses the planner's application name for each app. It is the same name as when the cluster is

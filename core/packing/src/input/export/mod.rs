@@ -1,7 +1,7 @@
 //! Reads a cluster from its [`Export`], which also has the rules of its apps.
 //!
-//! An instance of a pod is one task. A task with a volume, an idle reservation and anonymous load
-//! are pinned, and so is each app with a rule that the planner cannot express.
+//! An instance of a pod is one task. A task with a volume of any kind, an idle reservation and
+//! anonymous load are pinned, and so is each app with a rule that the planner cannot express.
 
 mod apps;
 
@@ -137,7 +137,8 @@ fn occupants_of<'e>(
             occupant.used.extend(more.iter().cloned());
         }
         let has_disk = occupant.used.iter().any(|item| item.kind.disk.is_some());
-        occupant.is_pinned = has_disk || app.is_some_and(|app| app.is_pinned);
+        occupant.is_pinned |=
+            has_disk || !task.mounts.is_empty() || app.is_some_and(|app| app.is_pinned);
     }
     all
 }

@@ -45,6 +45,9 @@ impl Results {
         // Each case has its own loopback addresses, because tasks bind fixed ports.
         let prefix = format!("127.{}.{}.1", 1 + seed / 250 % 250, seed % 250);
         let mut cluster = Cluster::draw(&mut rng, &prefix);
+        if crate::has_named_volumes(seed) {
+            cluster.add_named_volumes(&mut rng.fork("named volumes"));
+        }
         if crate::has_sharing(seed) {
             cluster.add_sharing(&mut rng.fork("sharing"), false);
         }

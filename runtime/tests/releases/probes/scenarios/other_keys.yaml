@@ -6,12 +6,18 @@ cluster:
   release: previous
 workload:
   - apps:
-      definitions: [{ id: /shop, cmd: ./shop, instances: 2 }]
+      role: web
+      definitions:
+        - { id: /shop, cmd: ./shop, instances: 2 }
+        - { id: /files, volumes: { data: {} }, apps: [] }
   - jobs:
       definitions: [{ name: backup, command: ./backup, schedule: R//PT1M }]
       behave: { backup: { runs_for: 5s } }
 faults:
   - { at: 20s, restart_app: /shop }
+  - { at: 25s, move_volume: { app: /shop, from: web1, to: web2, copy_takes: 1s, timeout: 1min } }
+  - { at: 30s, restore_volume: { volume: /files/data, may_fail: true } }
+  - { when: operation-copying, crash: web3 }
   - { at: 40s, fail_tasks: web1, for: 10s }
   - { at: 60s, fail_checks: /shop, for: 10s }
   - { at: 80s, operator: { drain: web1, start_first: true, timeout: 5min } }

@@ -175,8 +175,24 @@ impl Planner<'_> {
                 self.orders.exceeds_deployments = Some(most);
                 self.ask(change, true)
             }
-            Err(error) => Err(refusal(&error)),
+            Err(error) => Err(self.explain(&error)),
         }
+    }
+
+    /// A scheduler that is restored without an app's named volume refuses each change of that app.
+    fn explain(&self, error: &Error) -> String {
+        let why = refusal(error);
+        let views = self
+            .cluster
+            .services
+            .iter()
+            .flat_map(Services::named_volumes);
+        let known = BTreeSet::from_iter(views.map(|view| view.id));
+        let mut apps = self.cluster.apps.values();
+        if apps.all(|one| one.app().mounted_volumes().is_subset(&known)) {
+            return why;
+        }
+        format!("{why} The snapshot lacks the named volumes that you may not see.")
     }
 
     /// Applies a change to the scheduler, and records its effects. The apps in `named` are recorded

@@ -282,6 +282,7 @@ impl Adoption<'_> {
                 started_at: TAKEN_AT,
                 is_preempted: false,
                 group: None,
+                mounts: Vec::new(),
             });
             let status = running(&task);
             self.event(&Event::Update { status });

@@ -223,6 +223,7 @@ fn add_work(
                 started_at: TAKEN_AT,
                 is_preempted: false,
                 group: None,
+                mounts: Vec::new(),
             });
         }
     }

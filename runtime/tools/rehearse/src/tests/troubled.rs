@@ -36,7 +36,7 @@ fn running() -> Cluster {
     cluster
 }
 
-fn saved(export: &Export) -> Directory {
+pub(super) fn saved(export: &Export) -> Directory {
     Directory::with(|copy| *copy = tepui_export::file::write(export))
 }
 

@@ -1,7 +1,9 @@
 //! The planner on exports of Tepui's own cluster.
 
 use crate::pages::ask;
-use tepui_capacity::sample::{Cluster, app, constrained, scale, with_port, with_volume};
+use tepui_capacity::sample::{
+    Access, Cluster, app, constrained, group, scale, with_mount, with_port, with_volume,
+};
 use tepui_export::{AgentState, Export, file};
 use tepui_plan::cluster::Snapshot;
 use tepui_plan::input::{Given, UNKNOWN_RULES, read_export, read_master};
@@ -37,6 +39,20 @@ fn a_loss_names_the_apps_that_wait() {
     says(&export, "what-if --lose host=host1", 0, "survives");
     let both = "what-if --lose host=host1 --lose host=host2";
     says(&export, both, 2, "/proxy has 1 of 2 instances");
+}
+
+#[test]
+fn an_app_with_a_named_volume_is_bound_to_its_host() {
+    let web = with_mount(app("/shop/web", 2, 1.0), "data", Access::Concurrent);
+    let mut cluster = Cluster::new(&[4, 4]);
+    cluster.deploy_on(&group("/shop", &[("data", 100)], &[web]), 0);
+    let export = cluster.export();
+    let waits = "It can only run on host0, which has its named volume.";
+    says(&export, "what-if --lose host=host0", 2, waits);
+    let snapshot = given(export.clone()).snapshot;
+    assert!(snapshot.running.iter().all(|one| one.pinned));
+    let constraints = Vec::from_iter(snapshot.constraints.values().flatten());
+    assert_eq!(constraints, [&"hostname:CLUSTER:host0".parse().unwrap()]);
 }
 
 #[test]

@@ -5,6 +5,7 @@ use crate::own::requests::Answered;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_core::procedure::ProcedureId;
 use tepui_services::{
     AppChange, Change, Control, Error, Mode, Outcome, PathId, Phase, Reply, Request, Services,
     Version,
@@ -26,6 +27,8 @@ pub(super) enum Label {
     /// [`Changes::open`].
     Step,
     Promotion,
+    /// The request starts this operation on a volume.
+    Operation(ProcedureId),
 }
 
 /// A step of the scenario whose deployment is still in progress.
@@ -201,6 +204,7 @@ impl AppUsers {
                 ("scale", vec![id], vec![change])
             }
             AppOrder::Restart(id) => ("restart_app", vec![id], vec![Change::Restart(id.clone())]),
+            AppOrder::Volume(order) => return self.begin_operation(cx, leader, order, since),
             AppOrder::RollBack(id) => {
                 let change = roll_back(cx, leader, id);
                 ("roll_back", vec![id], Vec::from_iter(change))
@@ -245,6 +249,9 @@ impl AppUsers {
         if let Some(leader) = cx.leader() {
             self.serving.on_changed(leader);
         }
+        if let Label::Operation(id) = &one.label {
+            return self.on_operation_started(cx, id, one.answer);
+        }
         if matches!(one.label, Label::Promotion) {
             // The promotion is rejected while the canaries of another app are not ready, and is
             // then retried.
@@ -274,7 +281,7 @@ impl AppUsers {
                     && let Some(open) = self.changes.open.last_mut()
                 {
                     let apps = changed.deployment.apps.iter();
-                    open.has_effect |= apps.len() > 0;
+                    open.has_effect |= apps.len() > 0 || !changed.volumes.is_empty();
                     open.apps.extend(apps.map(|app| app.id.clone()));
                 }
                 None

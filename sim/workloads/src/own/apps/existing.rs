@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tepui_core::ids::TaskId;
 use tepui_core::model::TaskState;
-use tepui_services::{App, PathId, Task};
+use tepui_services::{App, PathId, Services, Task};
 
 /// The state of an instance's program at the start of the run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,9 +66,20 @@ impl Defects {
         versions.any(|version| version.same_tasks(app))
     }
 
-    pub(super) fn concern(&self, task: &Task) -> bool {
+    pub(super) fn concern(&self, task: &Task, leader: Option<&Services>) -> bool {
         (task.reservation.as_ref()).is_some_and(|key| self.missing_volumes.contains(key))
             || self.has_version_of(task)
+            || leader.is_some_and(|leader| self.mounts_missing_volume(task, leader))
+    }
+
+    fn mounts_missing_volume(&self, task: &Task, leader: &Services) -> bool {
+        if self.missing_volumes.is_empty() {
+            return false;
+        }
+        let mounted = task.definition.app.mounted_volumes();
+        let views = leader.named_volumes().into_iter();
+        let mut keys = views.filter_map(|view| view.key.filter(|_| mounted.contains(&view.id)));
+        keys.any(|key| self.missing_volumes.contains(&key))
     }
 }
 

@@ -6,9 +6,11 @@ mod faults;
 mod programs;
 mod serving;
 mod start;
+mod volumes;
 
 pub use changes::refusal;
 pub use existing::{Condition, Defects, Existing, ExistingInstances};
+pub use volumes::{VolumeAction, VolumeOrder};
 
 use super::Agenda;
 use super::requests::{RETRY, Requests};
@@ -33,6 +35,7 @@ use tepui_services::{
 use tepui_sim::replicated::{Cue, Finding, Process, ReplicatedLogic, Users};
 use tepui_sim::scenario::Behaviour;
 use tepui_workload::{Agent, SecretVersions};
+use volumes::Volumes;
 
 type Context<'a> = tepui_sim::replicated::Context<'a, Services>;
 
@@ -90,6 +93,8 @@ pub enum AppOrder {
     RollBack(PathId),
     /// Replaces all instances of an app.
     Restart(PathId),
+    /// Moves or restores a volume.
+    Volume(VolumeOrder),
 }
 
 /// The settings of the scheduler that a scenario may change.
@@ -139,6 +144,8 @@ enum Due {
     Health(TaskId),
     /// Check again whether canaries are waiting for promotion.
     Promote,
+    /// Continue the operations on volumes.
+    Operations,
     /// A probe times out. The number is the term of the leader that requested it.
     Timeout(u64, ProbeResult),
 }
@@ -155,6 +162,7 @@ struct AppUsers {
     network: NetworkHosts,
     programs: Programs,
     serving: Serving,
+    volumes: Volumes,
 }
 
 impl AppUsers {
@@ -192,7 +200,7 @@ impl Users for AppUsers {
         for existing in settings.script.existing.iter().flat_map(BTreeMap::values) {
             // An existing instance has already opened its volumes, so only its condition decides
             // whether it works.
-            programs.on_launch(&existing.task, &Defects::default());
+            programs.on_launch(&existing.task, false);
         }
         AppUsers {
             script: Arc::clone(&settings.script),
@@ -205,6 +213,7 @@ impl Users for AppUsers {
             network: settings.script.network.clone(),
             programs,
             serving: Serving::default(),
+            volumes: Volumes::default(),
         }
     }
 
@@ -223,6 +232,7 @@ impl Users for AppUsers {
         match self.agenda.take(token) {
             Some(Due::Start) => self.begin(cx),
             Some(Due::Promote) => self.promote(cx),
+            Some(Due::Operations) => self.attend_operations(cx),
             Some(Due::Health(task_id)) => self.recount(cx, &task_id, "hangs"),
             Some(Due::Timeout(term, result)) => drop(cx.request_in(term, Request::Probed(result))),
             None if token == POLL_TOKEN => self.network.poll(cx),
@@ -251,7 +261,8 @@ impl Users for AppUsers {
                     cx.note(|| format!("the scheduler kills {}. {}", task.id, cause.explanation()));
                 }
                 None if task.reported == TaskState::Staging => {
-                    self.programs.on_launch(&task, &self.script.defects);
+                    let is_defective = self.script.defects.concern(&task, cx.leader());
+                    self.programs.on_launch(&task, is_defective);
                 }
                 _ => {}
             },
@@ -340,6 +351,7 @@ impl Users for AppUsers {
         (self.start.missing(cx))
             .or_else(|| (!is_idle).then(not_accepted))
             .or_else(|| self.serving.unsettled(cx, &self.script))
+            .or_else(|| self.volumes.missing(cx))
             .or_else(|| (!self.changes.due.is_empty()).then(not_accepted))
     }
 

@@ -1,6 +1,6 @@
 //! Simulates the programs of apps, and answers their checks.
 
-use super::{AppScript, AppUsers, Condition, Context, Defects, Due};
+use super::{AppScript, AppUsers, Condition, Context, Due};
 use crate::own::bad_hosts::fail_at_once;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,12 +38,12 @@ struct Launched {
 }
 
 impl Programs {
-    pub fn on_launch(&mut self, task: &Task, defects: &Defects) {
+    pub fn on_launch(&mut self, task: &Task, is_defective: bool) {
         for (container, id) in task.mesos_ids().into_iter().enumerate() {
             let launched = Launched {
                 app: Arc::clone(&task.definition.app),
                 container,
-                is_defective: defects.concern(task),
+                is_defective,
             };
             self.launched.insert(id, launched);
         }

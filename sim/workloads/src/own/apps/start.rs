@@ -149,6 +149,7 @@ impl AppUsers {
             self.start.phase = Phase::Done;
             if self.script.existing.is_some() {
                 self.serving.excuse_unsettled(cx, leader, &self.script);
+                self.volumes.excuse(leader);
             }
             cx.gauge("deployments".into(), 0);
             cx.gauge("placed".into(), 1);
