@@ -1,6 +1,7 @@
 //! The data in persistent volumes is safe with default settings.
 
 mod limits;
+mod named;
 mod owners;
 mod seeds;
 

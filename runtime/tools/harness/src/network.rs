@@ -118,9 +118,10 @@ impl Network {
     /// When this process may not create namespaces, or `ip` is missing.
     pub fn new() -> io::Result<Network> {
         let hub = Namespace::fresh()?;
+        let hardware = hardware_address(HUB.into());
         let bridge = format!(
-            "link set lo up\nlink add hub type bridge\naddr add {SUBNET}.{HUB}/24 dev hub\n\
-             link set hub up\n"
+            "link set lo up\nlink add hub address {hardware} type bridge\n\
+             addr add {SUBNET}.{HUB}/24 dev hub\nlink set hub up\n"
         );
         hub.run("ip", &["-batch", "-"], &bridge)?;
         Ok(Network {
@@ -147,19 +148,35 @@ impl Network {
     /// # Errors
     /// When the kernel refuses.
     pub fn add(&mut self) -> io::Result<String> {
-        let node = Namespace::fresh()?;
         let index = self.nodes.len();
+        self.nodes.push(self.connect(index)?);
+        Ok(address(index))
+    }
+
+    /// Gives a node a new, empty namespace, as after a reboot. The node must not be cut off.
+    ///
+    /// # Errors
+    /// When the kernel refuses.
+    pub fn replace(&mut self, index: usize) -> io::Result<()> {
+        let link = format!("node{index}");
+        self.hub.run("ip", &["link", "delete", &link], "")?;
+        self.nodes[index] = self.connect(index)?;
+        Ok(())
+    }
+
+    fn connect(&self, index: usize) -> io::Result<Namespace> {
+        let node = Namespace::fresh()?;
         let path = node.path();
+        let hardware = hardware_address(index + 1);
         let outside = format!(
-            "link add node{index} type veth peer name eth0 netns {path}\n\
+            "link add node{index} type veth peer name eth0 address {hardware} netns {path}\n\
              link set node{index} master hub up\n"
         );
         self.hub.run("ip", &["-batch", "-"], &outside)?;
         let address = address(index);
         let inside = format!("link set lo up\naddr add {address}/24 dev eth0\nlink set eth0 up\n");
         node.run("ip", &["-batch", "-"], &inside)?;
-        self.nodes.push(node);
-        Ok(address)
+        Ok(node)
     }
 
     /// Drops all packets from the first node of each pair to the second. The nodes are not
@@ -230,4 +247,9 @@ impl Network {
 
 fn address(index: usize) -> String {
     format!("{SUBNET}.{}", index + 1)
+}
+
+/// A fixed hardware address, so that the neighbours' caches stay valid when a node is replaced.
+fn hardware_address(last_byte: usize) -> String {
+    format!("02:00:0a:4d:00:{last_byte:02x}")
 }

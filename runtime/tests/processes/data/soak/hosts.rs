@@ -1,6 +1,7 @@
 //! Executes the simulated operator's actions on hosts and masters.
 
 use super::Soak;
+use serde_json::json;
 use std::fmt::Write;
 use std::fs;
 use std::process::Command;
@@ -16,15 +17,28 @@ const REFUSED_WITHIN: Duration = Duration::from_secs(8);
 const IDENTITY: [&str; 2] = ["security", "node.toml"];
 
 impl Soak {
+    /// Whether this cluster cannot follow an order.
+    pub(super) fn is_impossible(&self, order: &Order) -> bool {
+        match order {
+            // The first host has the only master.
+            Order::PowerOff(host) | Order::ReplaceDisk(host) => self.index_of(host) == 0,
+            Order::Rescue => !self.may_rescue,
+            _ => false,
+        }
+    }
+
     pub(super) fn change_cluster(&mut self, order: &Order) -> bool {
         match order {
-            Order::Drain { agent_id } => return self.command(&["drain", agent_id]),
+            Order::Drain { agent_id } => {
+                return self.command(&["drain", agent_id, "--timeout=20s"]);
+            }
             Order::Deactivate { agent_id } => return self.command(&["deactivate", agent_id]),
             Order::Reactivate { agent_id } => self.reactivate(agent_id),
             Order::MarkGone { agent_id } => return self.command(&["mark-gone", agent_id]),
             Order::Teardown => {
                 self.command(&["teardown", "marathon"]);
                 self.site.until_scheduler_leads();
+                self.operations.forget();
             }
             Order::BeginMaintenance(host) => {
                 self.command(&["maintenance", "plan", "--from=now", host]);
@@ -40,8 +54,15 @@ impl Soak {
                 self.set_mounted(self.index_of(host), matches!(order, Order::Mount(_)));
                 self.power_on(host);
             }
-            Order::Backup => self.site.save_masters(),
-            Order::Rescue => self.site.rescue(),
+            Order::Backup => {
+                self.site.save_masters();
+                self.may_rescue = self.removed.is_empty() && !self.operations.is_removing();
+            }
+            Order::Rescue => {
+                self.operations.forget();
+                self.site.rescue();
+                self.rows.release_all();
+            }
             other => unreachable!("{other:?} is for the scheduler"),
         }
         true
@@ -63,12 +84,45 @@ impl Soak {
     fn power_off(&mut self, host: &str) {
         let index = self.index_of(host);
         self.site.power_off(index);
+        self.reset_kernel(index);
         self.off_since.entry(index).or_insert_with(Instant::now);
     }
 
     fn power_on(&mut self, host: &str) {
-        self.off_since.remove(&self.index_of(host));
-        self.site.power_on(self.index_of(host));
+        self.power_off(host);
+        let index = self.index_of(host);
+        self.off_since.remove(&index);
+        if self.removed.remove(&index) {
+            self.join_again(index);
+        }
+        self.site.power_on(index);
+    }
+
+    /// Switches off a host that an operation has removed.
+    pub(super) fn retire(&mut self, host: &str) {
+        self.power_off(host);
+        self.removed.insert(self.index_of(host));
+    }
+
+    /// Follows the guide to give a revoked host a new identity, with its volumes and settings.
+    fn join_again(&mut self, index: usize) {
+        let cluster = &mut self.site.cluster;
+        let work_dir = cluster.hosts[index].node.work_dir.clone();
+        let old = work_dir.with_extension("old");
+        fs::rename(&work_dir, &old).unwrap();
+        let token = cluster.new_token(&json!({ "purpose": "agent" }));
+        let words = ["join", cluster.master(), &token];
+        let line = cluster.arguments(index, &words, &["--no_start"]);
+        cluster.launch(index, &line);
+        let node = &mut cluster.hosts[index].node;
+        assert_eq!(node.wait(), 0, "{}", node.log_text());
+        for name in ["agent", "node.toml"] {
+            if old.join(name).exists() {
+                fs::remove_dir_all(work_dir.join(name)).ok();
+                fs::rename(old.join(name), work_dir.join(name)).unwrap();
+            }
+        }
+        fs::remove_dir_all(old).unwrap();
     }
 
     fn replace_disk(&mut self, host: &str) {
@@ -76,6 +130,7 @@ impl Soak {
         let index = self.index_of(host);
         fs::remove_dir_all(self.site.cluster.hosts[index].path("agent")).ok();
         self.unmounted.remove(&index);
+        self.rows.lose_disk(index);
         let host = &self.site.cluster.hosts[index];
         for name in IDENTITY {
             let own = host.path(format!("{name}.own"));

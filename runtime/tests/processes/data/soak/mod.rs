@@ -1,13 +1,26 @@
 //! The simulator's model of an operator, on real processes in a secure cluster.
 //!
 //! `TEPUI_SOAK_MINUTES=30 cargo test -p tepui --test processes -- --ignored --nocapture data::soak`
-//! runs one cluster after another for that long. `TEPUI_SOAK_SEED` sets the first seed.
+//! runs one cluster after another for that long, with backups and the cluster network. It needs
+//! root. `TEPUI_SOAK_SEED` sets the first seed. Two of three seeds have the model's *site*, with
+//! named volumes and all operations. The others have its workloads, with rollouts and clones.
 
 mod hosts;
+mod network;
 mod observe;
+mod operations;
 mod orders;
+mod rows;
+mod site_file;
+mod site_orders;
+mod site_view;
 
 use super::Site;
+use crate::support::needs::{apart, available, is_root};
+use crate::support::secure::SecureCluster;
+use crate::support::{mesh, until};
+use operations::Operations;
+use rows::Rows;
 use std::collections::{BTreeMap, BTreeSet};
 use std::thread::sleep;
 use std::time::{Duration, Instant, SystemTime};
@@ -15,15 +28,31 @@ use tepui_core::rng::Rng;
 use tepui_sim_checks::operator::model::{
     Approvals, Ledger, Operator, Order, Overview, Steering, Verdict, VolumeId, Workload,
 };
+use tepui_testkit::network::Network;
 
 /// The simulated operator acts on hosts 1 to 3. Host 0 runs the master, and also an agent.
 const AGENTS: usize = 3;
 
 /// How long the apps may take to become ready at the end. After a rescue, the search for existing
-/// volumes alone takes a minute.
-const REPAIR_TAKES: Duration = Duration::from_secs(240);
+/// volumes alone takes a minute, and an operation may wait for 90 seconds.
+const REPAIR_TAKES: Duration = Duration::from_secs(330);
+
+/// What the operator deploys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Subject {
+    Workloads,
+    Site,
+}
 
 struct Soak {
+    operations: Operations,
+    rows: Rows,
+    subject: Subject,
+    is_long: bool,
+    /// The hosts that must join again.
+    removed: BTreeSet<usize>,
+    /// Whether the masters' backup has the present identities of all hosts.
+    may_rescue: bool,
     site: Site,
     seed: u64,
     began: Instant,
@@ -46,21 +75,61 @@ struct Soak {
     overview: Overview,
 }
 
+fn start_cluster(keep: u64, network: Option<Network>) -> Site {
+    let keep = format!("--set=service.keep_volumes={keep}secs");
+    // If an agent disappears before its task starts, the rolling update of an app that runs on
+    // every agent waits this long for it.
+    let settings = [keep.as_str(), "--set=service.task_launch_timeout=60000"];
+    if network.is_none() {
+        return Site::start(AGENTS, &settings);
+    }
+    let flags = [
+        "--network=none",
+        "--set=master.agent_ping_timeout=1secs",
+        "--set=service.task_drain_time=0",
+        "--set=service.task_min_uptime=500",
+    ];
+    let mut cluster = SecureCluster::new(network);
+    cluster.init(&[&flags[..], &settings].concat());
+    for _ in 0..AGENTS {
+        cluster.join("agent", &[]);
+    }
+    let site = Site { cluster };
+    site.until_scheduler_leads();
+    site
+}
+
 impl Soak {
-    fn new(seed: u64) -> Soak {
-        let keep = if seed.is_multiple_of(3) { 0 } else { 20 };
-        let rng = Rng::from_seed(seed, "soak");
-        let settings = [
-            &format!("--set=service.keep_volumes={keep}secs"),
-            // If an agent disappears before its task starts, the rolling update of an app that runs
-            // on every agent waits this long for it.
-            "--set=service.task_launch_timeout=60000",
-        ];
+    /// A run with a `network` is a long one, which leaves no kind of order out.
+    fn new(seed: u64, subject: Subject, network: Option<Network>) -> Soak {
+        let is_long = network.is_some();
+        let mut rng = Rng::from_seed(seed, "soak");
+        let (operator, keep) = match subject {
+            Subject::Workloads => {
+                let mut operator = Operator::new(rng.fork("orders"));
+                if is_long {
+                    operator.add_backups();
+                    operator.add_routing();
+                }
+                (operator, if seed.is_multiple_of(9) { 0 } else { 20 })
+            }
+            // No volume of the site expires during a run, so only a wipe may delete one.
+            Subject::Site => {
+                let host_weight = 1 + rng.below(3);
+                (Operator::of_site(rng.fork("orders"), host_weight), 86_400)
+            }
+        };
         Soak {
-            site: Site::start(AGENTS, &settings),
+            operations: Operations::default(),
+            rows: Rows::default(),
+            subject,
+            is_long,
+            removed: BTreeSet::new(),
+            may_rescue: false,
+            site: start_cluster(keep, network),
             seed,
             began: Instant::now(),
-            operator: Operator::new(rng.fork("orders")),
+            operator,
             rng,
             ledger: Ledger::new(Duration::from_secs(keep)),
             approvals: Approvals::default(),
@@ -78,9 +147,23 @@ impl Soak {
     #[track_caller]
     fn enforce(&self, verdict: Verdict) {
         if let Err((promise, found)) = verdict {
-            let shown = self.site.output(&["volumes"]) + &self.site.output(&["status"]);
+            let lists = ["volumes", "operations", "status"];
+            let shown = lists.map(|list| self.site.output(&[list])).concat();
             panic!("seed {}: {promise}: {found}\n{shown}", self.seed);
         }
+    }
+
+    /// Deploys the site's first file, and waits until its volumes have data.
+    fn create_site(&mut self) {
+        until("the site's first file is accepted", || {
+            self.observe();
+            let order = self.operator.deploy_site(&self.overview)?;
+            self.give(&order).then_some(())
+        });
+        until("the site is deployed", || {
+            self.observe();
+            self.overview.site.deployments.is_empty().then_some(())
+        });
     }
 
     fn give_orders(&mut self, count: usize) {
@@ -95,6 +178,9 @@ impl Soak {
             if let Some(order) = self.operator.draw(&self.overview) {
                 self.give(&order);
                 given += 1;
+                if self.subject == Subject::Site && self.rng.chance(1, 8) {
+                    self.start_writing_job();
+                }
             }
         }
     }
@@ -102,7 +188,10 @@ impl Soak {
     /// Restarts all hosts, and follows the advice in the cluster's warnings until all apps are
     /// ready.
     fn repair(&mut self) {
-        let mut undeployed = Workload::ALL.to_vec();
+        let mut undeployed = match self.subject {
+            Subject::Workloads => Workload::ALL.to_vec(),
+            Subject::Site => Vec::new(),
+        };
         let end = Instant::now() + REPAIR_TAKES;
         loop {
             self.observe();
@@ -115,6 +204,9 @@ impl Soak {
                 let build = self.operator.good_build(*workload);
                 if self.give(&Order::Deploy { build, force: true }) {
                     undeployed.pop();
+                } else if Instant::now() > end {
+                    let found = "its definition is refused".to_owned();
+                    self.enforce(Err(("operator.all-apps-serve-at-last", found)));
                 }
             } else if let Some(trouble) = self.trouble() {
                 if Instant::now() > end {
@@ -140,6 +232,9 @@ impl Soak {
         if !gone.is_empty() {
             return gone;
         }
+        if self.subject == Subject::Site {
+            return Vec::from_iter(self.site_advice());
+        }
         for volume in &self.overview.volumes {
             let has_data = self.ledger.contents().contains_key(&volume.id);
             if volume.is_disputed && has_data && self.ledger.is_required(&volume.id) {
@@ -159,34 +254,69 @@ impl Soak {
     }
 }
 
-fn run(seed: u64, orders: usize) {
-    eprintln!("seed {seed}");
-    let mut soak = Soak::new(seed);
+fn run(mut soak: Soak, orders: usize) {
+    eprintln!("seed {}: {:?}", soak.seed, soak.subject);
     soak.post_job();
+    if soak.has_network() {
+        assert!(soak.enable_network(1_370));
+    }
+    if soak.subject == Subject::Site {
+        soak.create_site();
+    }
     soak.give_orders(orders);
     soak.repair();
     soak.run_job();
+    if soak.has_network() {
+        soak.check_network();
+        // The hosts' mounts would prevent the deletion of their directories.
+        for host in 0..=AGENTS {
+            soak.site.power_off(host);
+            soak.reset_kernel(host);
+        }
+    }
 }
 
 #[test]
 fn a_few_orders_of_an_operator_lose_no_data() {
     // Only root can mount the volume of the pod.
-    if !crate::support::needs::is_root() {
-        return;
+    if is_root() {
+        run(Soak::new(1, Subject::Workloads, None), 20);
     }
-    run(1, 20);
+}
+
+#[test]
+fn a_few_operations_on_named_volumes_lose_no_data() {
+    // Only root can mount a volume read-only.
+    if is_root() && available(&["flock"]) {
+        run(Soak::new(1, Subject::Site, None), 8);
+    }
 }
 
 #[test]
 #[ignore = "it runs for TEPUI_SOAK_MINUTES"]
 fn no_order_of_an_operator_loses_data() {
+    let name = "no_order_of_an_operator_loses_data";
+    let has_programs = mesh::is_supported() && available(&["busybox", "flock", "haproxy"]);
+    if !has_programs || !apart(module_path!(), name, "export RUST_TEST_NOCAPTURE=1") {
+        return;
+    }
     let number = |name| Some(std::env::var(name).ok()?.parse::<u64>().expect(name));
     let minutes = number("TEPUI_SOAK_MINUTES").unwrap_or(30);
     let fresh = || u64::from(SystemTime::UNIX_EPOCH.elapsed().unwrap().subsec_micros());
     let mut seed = number("TEPUI_SOAK_SEED").unwrap_or_else(fresh);
     let end = Instant::now() + Duration::from_secs(60 * minutes);
     while Instant::now() < end {
-        run(seed, 100);
+        let subject = match seed.is_multiple_of(3) {
+            true => Subject::Workloads,
+            false => Subject::Site,
+        };
+        let network = Network::new().unwrap();
+        let hub = network.hub().clone();
+        let result = hub.enter(|| {
+            run(Soak::new(seed, subject, Some(network)), 100);
+            Ok(())
+        });
+        result.unwrap();
         seed += 1;
     }
 }

@@ -1,7 +1,7 @@
 //! Reads the scheduler's state and the hosts' disks, and checks them against the ledger of expected
 //! data.
 
-use super::{AGENTS, Soak};
+use super::{AGENTS, Soak, Subject};
 use crate::support::until;
 use serde_json::Value;
 use std::fs;
@@ -14,11 +14,11 @@ use tepui_sim_checks::operator::model::{
 /// With a ping every second, the masters have noticed a dead host after this time.
 const NOTICED_WITHIN: Duration = Duration::from_secs(20);
 
-fn text(value: &Value) -> Option<String> {
+pub(super) fn text(value: &Value) -> Option<String> {
     value.as_str().map(String::from)
 }
 
-fn list(value: &Value) -> impl Iterator<Item = &Value> {
+pub(super) fn list(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten()
 }
 
@@ -32,7 +32,7 @@ pub(super) fn workload_of_volume(id: &str) -> Workload {
 }
 
 impl Soak {
-    fn get(&self, address: &str, path: &str) -> Value {
+    pub(super) fn get(&self, address: &str, path: &str) -> Value {
         let operator = self.site.cluster.operator();
         until(&format!("{path} is answered"), || {
             let answer = operator.get(address, path);
@@ -41,7 +41,7 @@ impl Soak {
     }
 
     /// Apps and pods, with their tasks.
-    fn apps(&self) -> Value {
+    pub(super) fn apps(&self) -> Value {
         let path = "/v2/apps?embed=tepui&embed=apps.tasks";
         self.get(self.site.cluster.service(), path)["apps"].take()
     }
@@ -88,7 +88,7 @@ impl Soak {
         }
     }
 
-    pub(super) fn read_overview(&mut self) -> Overview {
+    fn read_workloads(&mut self) -> Overview {
         let mut overview = Overview::default();
         for app in list(&self.apps()) {
             overview.apps.push(self.app_row(app));
@@ -120,6 +120,18 @@ impl Soak {
                 task: text(&volume["taskId"]),
             });
         }
+        let listed = self.get(self.site.cluster.service(), "/v2/backups");
+        let backups = list(&listed["backups"]).filter_map(|one| text(&one["id"]));
+        overview.backups = backups.collect();
+        overview
+    }
+
+    /// Reads all but the site and the operations.
+    pub(super) fn read_overview(&mut self) -> Overview {
+        let mut overview = match self.subject {
+            Subject::Workloads => self.read_workloads(),
+            Subject::Site => Overview::default(),
+        };
         let agents = self.get(self.site.cluster.master(), "/slaves");
         for index in 1..=AGENTS {
             let name = self.site.cluster.hosts[index].ip.clone();
@@ -167,7 +179,14 @@ impl Soak {
     }
 
     pub(super) fn observe(&mut self) {
-        let overview = self.read_overview();
+        let mut overview = self.read_overview();
+        if self.subject == Subject::Site {
+            self.observe_site(&mut overview);
+            // A host that has just been removed is off now.
+            for host in &mut overview.hosts {
+                host.is_running &= !self.removed.contains(&self.index_of(&host.name));
+            }
+        }
         let verdict = self.judge_launches(&overview);
         self.enforce(verdict);
         let verdict = self.approvals.observe(&overview);
@@ -272,6 +291,11 @@ impl Soak {
     pub(super) fn trouble(&self) -> Option<String> {
         if let Some(volume) = self.overview.volumes.iter().find(|one| one.is_disputed) {
             return Some(format!("{} is unknown", volume.id));
+        }
+        if self.subject == Subject::Site
+            && let Some(trouble) = self.site_trouble()
+        {
+            return Some(trouble);
         }
         for app in list(&self.apps()) {
             if app["tepui"]["status"] != "running" {

@@ -2,15 +2,16 @@
 
 use super::super::{RECORD_START, volume};
 use super::Soak;
-use super::observe::workload_of_volume;
+use super::observe::{list, workload_of_volume};
+use super::site_file::BACKUP_PERIOD;
 use crate::support::until;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
-use std::process::Stdio;
+use std::process::{ExitStatus, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
-use tepui_sim_checks::operator::model::{Build, Order, Steering, VolumeRow, Workload};
+use tepui_sim_checks::operator::model::{BackupOrder, Build, Order, Steering, VolumeRow, Workload};
 
 const JOB: &str = "tick";
 
@@ -53,7 +54,25 @@ fn definition(build: &Build) -> Value {
         Workload::Daemon => app["labels"] = json!({ "TEPUI_EVERY_AGENT": "true" }),
         _ => app["container"] = json!({ "type": "MESOS", "volumes": [volume(build.volume_size)] }),
     }
+    if has_volume && build.has_backups {
+        app["backup"] = json!({ "every": BACKUP_PERIOD });
+    }
+    // An app with volumes cannot change its host ports, so it stays on the host's network.
+    if !has_volume && build.is_on_network {
+        app["networks"] = json!([{ "mode": "container" }]);
+        if let Some(seed) = build.routing_seed {
+            let domain = format!("{:?}-{}.test", build.workload, seed % 3).to_lowercase();
+            app["publish"] = json!([{ "domain": domain, "port": 8000, "tls": "none" }]);
+        }
+    }
     app
+}
+
+/// Checks that a command has neither panicked nor rejected its own arguments.
+#[track_caller]
+pub(super) fn assert_understood(status: ExitStatus, errors: &str) {
+    let is_usage = status.code() == Some(2) && errors.contains("--help");
+    assert!(!is_usage && status.code() != Some(101), "{errors}");
 }
 
 impl Soak {
@@ -67,7 +86,18 @@ impl Soak {
         output.status.success()
     }
 
-    fn call(&self, method: &str, path: &str, body: &Value) -> bool {
+    /// Like [`Self::command`], for an order that may be invalid. It adds no `--yes`.
+    pub(super) fn attempt(&self, words: &[&str]) -> bool {
+        let output = self.site.cluster.run(words);
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert_understood(output.status, &errors);
+        if !output.status.success() {
+            eprintln!("    {}", errors.lines().last().unwrap_or_default());
+        }
+        output.status.success()
+    }
+
+    pub(super) fn call(&self, method: &str, path: &str, body: &Value) -> bool {
         let cluster = &self.site.cluster;
         let answer = (cluster.operator()).call(cluster.service(), method, path, body);
         (200..300).contains(&answer.status)
@@ -88,7 +118,9 @@ impl Soak {
         let cluster = &self.site.cluster;
         let successes = || {
             let answer = cluster.operator().get(cluster.cron(), "/v1/scheduler/jobs");
-            (answer.status == 200).then(|| answer.json()[0]["successCount"].as_u64().unwrap())
+            let jobs = (answer.status == 200).then(|| answer.json())?;
+            let job = list(&jobs).find(|job| job["name"] == JOB)?;
+            job["successCount"].as_u64()
         };
         let before = until("the job is listed", successes);
         until("the job succeeds again", || {
@@ -99,6 +131,10 @@ impl Soak {
     /// Executes one action of the simulated operator. Returns whether the cluster accepted it.
     pub(super) fn give(&mut self, order: &Order) -> bool {
         eprintln!("{:>6.1} s  {order:?}", self.began.elapsed().as_secs_f64());
+        if self.is_impossible(order) {
+            eprintln!("    skipped");
+            return false;
+        }
         let sent_at = self.began.elapsed();
         self.ledger.allow(order, &self.overview, sent_at);
         self.approvals.allow(order, &self.overview);
@@ -106,6 +142,14 @@ impl Soak {
             Order::MoveVolume { volume, .. } | Order::Restore { volume, .. } => {
                 return self.copy(order, volume);
             }
+            Order::Site(order) => return self.change_site(order),
+            Order::Start(order) => return self.start_operation(order),
+            Order::Cancel { id, reactivate } => {
+                let flag = (!reactivate).then_some("--keep-deactivated");
+                return self.cancel_operation(id, flag);
+            }
+            Order::GiveUp(id) => return self.cancel_operation(id, Some("--force")),
+            Order::Route(order) => return self.change_routing(order),
             _ => (self.change_apps(order)).unwrap_or_else(|| self.change_cluster(order)),
         };
         let after = self.read_overview();
@@ -156,7 +200,12 @@ impl Soak {
                     "--no-wait",
                     "--force",
                 ];
-                self.command(&words[..3 + usize::from(*force)])
+                let words = &words[..3 + usize::from(*force)];
+                match build.is_on_network {
+                    // The definition is invalid while the network is disabled.
+                    true => self.attempt(&[words, &["--yes"]].concat()),
+                    false => self.command(words),
+                }
             }
             Order::Scale {
                 workload,
@@ -201,6 +250,12 @@ impl Soak {
             }
             Order::SetAside(volume) => self.command(&["volumes", "set-aside", volume]),
             Order::Wipe(volume) => self.command(&["volumes", "wipe", volume]),
+            Order::VolumeBackup(BackupOrder::Make(workload)) => {
+                self.attempt(&["volumes", "backup", workload.id(), "--timeout=5s"])
+            }
+            Order::VolumeBackup(BackupOrder::Wipe(id)) => {
+                self.attempt(&["volumes", "wipe-backup", id, "--yes"])
+            }
             _ => return None,
         })
     }
