@@ -132,7 +132,7 @@ impl Soak {
     pub(super) fn give(&mut self, order: &Order) -> bool {
         eprintln!("{:>6.1} s  {order:?}", self.began.elapsed().as_secs_f64());
         if self.is_impossible(order) {
-            eprintln!("    skipped");
+            eprintln!("    not possible in this cluster");
             return false;
         }
         let sent_at = self.began.elapsed();

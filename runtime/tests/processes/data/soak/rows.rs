@@ -223,7 +223,7 @@ impl Soak {
         is_saved.then(|| rows_in(&file))
     }
 
-    /// Records the effects of operations. Returns the owners whose data one may replace at any time.
+    /// Records the effects of operations. Returns the owners whose data may soon be replaced.
     fn record_operations(&mut self, site: &SiteView) -> BTreeSet<Owner> {
         let mut changing = BTreeSet::new();
         for operation in self.operations.listed.clone() {
