@@ -13,7 +13,7 @@ use crate::message::agent::ToAgent;
 use crate::message::replicated::ToInstance;
 use crate::message::scheduler::{Event, ToScheduler};
 use crate::model::MasterInfo;
-use crate::registry::{self, Batch, Operation, Outcome, snapshot};
+use crate::registry::{self, Batch, Operation, Outcome, SchedulerChange, snapshot};
 use alloc::format;
 use alloc::string::ToString;
 use alloc::sync::Arc;
@@ -282,8 +282,18 @@ impl MasterNode {
             },
             MasterState::Leading(serving) => {
                 let prunes = matches!(operation, Operation::Prune { .. });
+                let elects = matches!(
+                    operation,
+                    Operation::ChangeScheduler {
+                        change: SchedulerChange::Elect(_),
+                        ..
+                    }
+                );
                 let input = leading::Input::Stored { operation, result };
                 serving.handle_now(out.now, input, &self.registry, &mut self.leading_fx);
+                if elects {
+                    self.direct_schedulers(out.now);
+                }
                 if prunes {
                     // One `Prune` operation removes only a limited number of agents, so check
                     // whether more are left.

@@ -100,6 +100,9 @@ impl Serving {
         if self.elections.take_news() {
             self.procedures.review_soon(now);
         }
+        if self.elections.take_lack_of_records() {
+            self.procedures.on_records_exhausted(now);
+        }
     }
 
     pub(super) fn deadline(&self) -> Time {

@@ -109,6 +109,9 @@ impl MasterPorts {
             let result = format!("operation {id}: {}", outcome.name());
             self.connections.operation_ended(result);
         }
+        if let Notice::Cluster(leading::Notice::HostRevoked { id, host }) = notice {
+            self.connections.host_revoked(id.clone(), *host);
+        }
         self.counters.noticed(now, notice);
         self.events.noticed(notice);
         self.mirror.changes().noticed(notice);

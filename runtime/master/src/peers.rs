@@ -14,6 +14,7 @@ use tepui_core::master::{Input, MasterNode, Subscriber};
 use tepui_core::message::agent::ToMaster;
 use tepui_core::message::scheduler;
 use tepui_core::model::AgentInfo;
+use tepui_core::procedure::ProcedureId;
 use tepui_core::wire;
 use tepui_http::secure::{self, Arrival, Name};
 use tepui_process::access::{Caller, Credential, Denied, Gate, How, Identity};
@@ -55,7 +56,9 @@ struct Shared {
     denials: Mutex<Vec<[String; 3]>>,
     /// The results of operations that have yet to be written to the audit log.
     results: Mutex<Vec<String>>,
-    /// Signals a new denial or result.
+    /// Likewise, the hosts that operations have revoked.
+    revocations: Mutex<Vec<(ProcedureId, HostId)>>,
+    /// Signals a new denial, result or revocation.
     has_denials: Notify,
     /// When the current [`REFUSAL_INTERVAL`] started, and the causes that were audited in it.
     refusals: Mutex<Option<(Instant, BTreeSet<String>)>>,
@@ -191,6 +194,15 @@ impl Connections {
         }
     }
 
+    /// Likewise queues the revocation of a host by an operation.
+    pub(crate) fn host_revoked(&self, id: ProcedureId, host: HostId) {
+        let mut revocations = self.0.revocations.lock();
+        if revocations.len() < DENIALS_MAX {
+            revocations.push((id, host));
+            self.0.has_denials.notify_one();
+        }
+    }
+
     /// Likewise queues the result of an operation.
     pub(crate) fn operation_ended(&self, result: String) {
         let mut results = self.0.results.lock();
@@ -267,13 +279,20 @@ impl PeerGuard {
                 self.gate
                     .audit(&caller, &action, StatusCode::FORBIDDEN, Some(&why));
             }
+            let revocations = std::mem::take(&mut *shared.revocations.lock());
             let results = std::mem::take(&mut *shared.results.lock());
             // An insecure cluster has no audit log.
             if identity.is_some() {
+                let log = self.gate.audit_log();
+                for (id, host) in revocations {
+                    let known = access.hosts.get(&host);
+                    let described = known.map(|known| crate::security::describe_host(host, known));
+                    let described = described.unwrap_or_else(|| format!("host {host}"));
+                    let text = format!("operation {id}: Revoked {described}");
+                    log.record("tepui master", "revoke_host", text);
+                }
                 for result in results {
-                    self.gate
-                        .audit_log()
-                        .record("tepui master", "end_operation", result);
+                    log.record("tepui master", "end_operation", result);
                 }
             }
             tokio::select! {

@@ -260,6 +260,7 @@ impl Observer {
                 let occurrence = procedures::occurrence(*phase, *outcome);
                 (procedures::probe(*outcome), Some(occurrence), true)
             }
+            ClusterNotice::HostRevoked { .. } => ("master.host-revoked", None, true),
             ClusterNotice::Ignored { .. } => ("master.ignored", None, false),
             ClusterNotice::Probe(probe) => (probe.name(), None, false),
         };

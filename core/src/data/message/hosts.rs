@@ -19,6 +19,9 @@ pub const MOVES_MAX: usize = 1_000;
 /// The maximum number of tasks that a rebalance moves at a time.
 pub const AT_ONCE_MAX: u16 = 100;
 
+/// How many hosts or apps a procedure lists as its subjects.
+pub const SUBJECTS_MAX: usize = 100;
+
 /// A procedure that the leading master runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HostOrder {

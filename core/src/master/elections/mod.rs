@@ -57,6 +57,8 @@ pub(super) struct Elections {
     ping_interval: Duration,
     /// See [`Self::take_news`].
     has_news: bool,
+    /// See [`Self::take_lack_of_records`].
+    lacks_records: bool,
 }
 
 impl Elections {
@@ -67,6 +69,7 @@ impl Elections {
             not_listening: BTreeSet::new(),
             ping_interval,
             has_news: false,
+            lacks_records: false,
         }
     }
 
@@ -140,6 +143,11 @@ impl Elections {
                 self.not_listening.insert(name.clone());
             }
         }
+    }
+
+    /// Whether, since the last call, a new scheduler has needed the record of the procedures.
+    pub(super) fn take_lack_of_records(&mut self) -> bool {
+        core::mem::take(&mut self.lacks_records)
     }
 
     pub(super) fn deadline(&self) -> Option<Time> {
@@ -314,6 +322,11 @@ impl Elections {
         if !self.by_name.contains_key(name) && !records.contains_key(name) {
             let unstored = self.by_name.keys().filter(|n| !records.contains_key(*n));
             if records.len() + unstored.count() >= SCHEDULERS_MAX {
+                if records.contains_key(STORE_NAME) {
+                    self.lacks_records = true;
+                    let why = "the last free name is in use until all operations have ended";
+                    return Err(Reject::Busy(why.into()));
+                }
                 let why = registry::SchedulerReject::TooMany.to_string();
                 return Err(Reject::Refused(why));
             }

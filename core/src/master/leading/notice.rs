@@ -1,3 +1,4 @@
+use crate::access::HostId;
 use crate::ids::{AgentId, FrameworkId, OperationId, OperationUuid, TaskId};
 use crate::model::{
     AgentMark, ClaimState, DrainState, OperationState, Reason, TaskState, TaskStatus,
@@ -252,6 +253,13 @@ pub enum Notice {
         /// How it has ended, if it has.
         outcome: Option<Outcome>,
     },
+    /// A procedure has revoked a host. This is stored.
+    HostRevoked {
+        /// The procedure.
+        id: ProcedureId,
+        /// The host.
+        host: HostId,
+    },
 }
 
 /// Rare paths that the simulations must cover.
@@ -466,6 +474,7 @@ impl fmt::Display for Notice {
                 let state = outcome.map_or(phase.name(), Outcome::name);
                 write!(f, "operation {id}: {state}")
             }
+            Notice::HostRevoked { id, host } => write!(f, "operation {id}: revoked host {host}"),
             Notice::Denied { who, why, .. } => write!(f, "denied to {who}: {why}"),
             Notice::Ignored { what } => write!(f, "ignored: {what}"),
             Notice::Probe(probe) => write!(f, "probe {}", probe.name()),

@@ -22,6 +22,12 @@ use core::time::Duration;
 /// The prefix of the names of job schedulers. They have no part in procedures.
 const JOBS_PREFIX: &str = "cron/";
 
+/// The prefix of the names of `tepui service`.
+const APPS_PREFIX: &str = "service/";
+
+/// The key prefix of the entry that an app scheduler stores for each app.
+const APP_KEY_PREFIX: &str = "service:";
+
 /// How many hosts one sentence names.
 const NAMED_MAX: usize = 5;
 
@@ -42,6 +48,8 @@ pub(super) struct Context<'a> {
 pub(super) struct Scheduler<'a> {
     pub name: &'a str,
     pub framework_id: &'a FrameworkId,
+    /// See [`has_apps`].
+    pub has_apps: bool,
     /// `None` unless its leading instance is connected, and follows directives.
     pub report: Option<&'a SchedulerReport>,
 }
@@ -54,8 +62,19 @@ impl<'a> Scheduler<'a> {
     }
 }
 
-pub(super) fn may_have_apps(name: &str) -> bool {
+fn may_have_apps(name: &str) -> bool {
     name != STORE_NAME && !name.starts_with(JOBS_PREFIX)
+}
+
+/// Whether `name` is an app scheduler, which can have any name in a simulation. Procedures do not
+/// depend on a user's own scheduler, which may be down or built with an earlier release.
+pub(super) fn has_apps(name: &str, registry: &Registry) -> bool {
+    let stores_apps = || {
+        let entries = registry.schedulers().get(name)?.entries();
+        let (key, _) = entries.range(String::from(APP_KEY_PREFIX)..).next()?;
+        Some(key.starts_with(APP_KEY_PREFIX))
+    };
+    name.starts_with(APPS_PREFIX) || (may_have_apps(name) && stores_apps() == Some(true))
 }
 
 impl<'a> Context<'a> {
@@ -68,6 +87,7 @@ impl<'a> Context<'a> {
                 all.push(Scheduler {
                     name,
                     framework_id,
+                    has_apps: has_apps(name, self.registry),
                     report: self.elections.report_of(name),
                 });
             }

@@ -52,7 +52,8 @@ fn evacuated(
         && matches!(order.method, DrainMethod::StartFirst { .. });
     let is_evacuated = |id: &&AgentId| {
         let is_there = cx.is_admitted(id) || (waits_for_unreachable && cx.info(id).is_some());
-        is_there && cx.drain(id).is_none()
+        // An agent that is in use again is left alone, even before the procedure's end is stored.
+        is_there && cx.mark(id).is_some_and(|mark| mark.drain.is_none())
     };
     order.agents.iter().filter(is_evacuated).cloned().collect()
 }
@@ -165,8 +166,8 @@ fn is_in_use(id: &AgentId, cx: &Context<'_>) -> bool {
 /// What the schedulers have reported about the current step.
 struct Answers<'a> {
     progress: Vec<&'a EvacuationProgress>,
-    /// The schedulers that have not answered, although they are connected or may have tasks on the
-    /// agents.
+    /// The schedulers that have not answered, although they are connected or may have tasks of apps
+    /// on the agents.
     missing: Vec<Scheduler<'a>>,
 }
 
@@ -181,13 +182,11 @@ impl<'a> Answers<'a> {
         for scheduler in turn.cx.schedulers() {
             if let Some(progress) = scheduler.progress(&turn.record) {
                 answers.progress.push(progress);
-            } else if scheduler.report.is_some()
-                || is_leader_new
-                || turn
-                    .cx
-                    .leading
-                    .may_have_tasks(scheduler.framework_id, agents)
-            {
+                continue;
+            }
+            let id = scheduler.framework_id;
+            let is_needed = || is_leader_new || turn.cx.leading.may_have_tasks(id, agents);
+            if scheduler.report.is_some() || (scheduler.has_apps && is_needed()) {
                 answers.missing.push(scheduler);
             }
         }
@@ -278,6 +277,9 @@ fn deactivate(order: &DrainOrder, turn: &mut Turn<'_, '_>) {
 
 fn replace(order: &DrainOrder, agents: &[AgentId], turn: &mut Turn<'_, '_>) {
     let mut answers = Answers::of(agents, turn);
+    // A scheduler that is back must get the time to answer the next step.
+    let is_missing = |id: &FrameworkId| answers.missing.iter().any(|one| one.framework_id == id);
+    turn.record.unresponsive.retain(is_missing);
     if !matches!(order.method, DrainMethod::StartFirst { .. }) {
         answers.skip_unresponsive(&turn.record);
     }

@@ -1,5 +1,6 @@
 //! Connects the procedures with the master's log, its elections and its readers.
 
+use super::Procedures;
 use super::context::Context;
 use super::requests::check_support;
 use crate::ids::MasterId;
@@ -69,16 +70,13 @@ impl MasterNode {
         earlier.find(|id| self.log.membership().contains(*id))
     }
 
-    /// Reviews the procedures if that is due, and sends the schedulers their directives.
-    pub(in crate::master) fn review_procedures(&mut self, now: Now) {
+    /// The procedures and their context, if this master leads.
+    fn procedures_in_context(&mut self, now: Now) -> Option<(&mut Procedures, Context<'_>)> {
         let earlier_master = self.earlier_master();
         let MasterState::Leading(serving) = &mut self.state else {
-            return;
+            return None;
         };
-        if serving.procedures.deadline().is_none_or(|at| now.mono < at) {
-            return;
-        }
-        let cx = &mut Context {
+        let cx = Context {
             now,
             registry: &self.registry,
             log: &self.log,
@@ -87,19 +85,42 @@ impl MasterNode {
             leading: &mut serving.leading,
             fx: &mut self.leading_fx,
         };
-        let removed = serving.procedures.review(cx);
+        Some((&mut serving.procedures, cx))
+    }
+
+    /// Sends the schedulers their directives.
+    ///
+    /// Call this in the step that elects a scheduler's instance. The directives then precede the
+    /// entries on its connection, so it never takes replacements in flight for surplus tasks.
+    pub(in crate::master) fn direct_schedulers(&mut self, now: Now) {
+        let Some((procedures, cx)) = self.procedures_in_context(now) else {
+            return;
+        };
         let mut all = Vec::new();
         for scheduler in cx.schedulers() {
             if scheduler.report.is_some() {
-                let evacuations = serving.procedures.evacuations(scheduler.framework_id, cx);
+                let evacuations = procedures.evacuations(scheduler.framework_id, &cx);
                 all.push((String::from(scheduler.name), evacuations));
             }
         }
-        for (name, evacuations) in all {
-            serving
-                .elections
-                .direct(&name, evacuations, &mut self.leading_fx);
+        if let MasterState::Leading(serving) = &mut self.state {
+            for (name, evacuations) in all {
+                let fx = &mut self.leading_fx;
+                serving.elections.direct(&name, evacuations, fx);
+            }
         }
+    }
+
+    /// Reviews the procedures if that is due, and sends the schedulers their directives.
+    pub(in crate::master) fn review_procedures(&mut self, now: Now) {
+        let Some((procedures, mut cx)) = self.procedures_in_context(now) else {
+            return;
+        };
+        if procedures.deadline().is_none_or(|at| now.mono < at) {
+            return;
+        }
+        let removed = procedures.review(&mut cx);
+        self.direct_schedulers(now);
         for master in removed {
             let token = FIRST_TOKEN + u64::from(master.0);
             let change = log::Change::Remove(master);

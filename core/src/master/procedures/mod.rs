@@ -28,6 +28,7 @@ pub use record::ProcedureEntry;
 pub use store::STORE_NAME;
 
 use super::leading::{Effect, Input, Notice};
+use crate::access::Change;
 use crate::ids::{FrameworkId, MasterId};
 use crate::log::ChangeState;
 use crate::message::directives::Evacuation;
@@ -119,12 +120,14 @@ pub(super) struct Procedures {
     ended: VecDeque<Procedure>,
     /// Whether the records come from `masters rescue`, and may be outdated.
     is_rescued: bool,
+    /// Whether a new scheduler has asked for the registry's record that stores the procedures.
+    is_store_in_the_way: bool,
     /// Starts and cancellations that wait for a review. The node bounds their number.
     queue: VecDeque<(RequestId, Request)>,
     /// The only write in flight.
     writing: Option<ProcedureWrite>,
-    /// The revocation in flight.
-    revoking: Option<Operation>,
+    /// The revocation in flight, with the notice of its success.
+    revoking: Option<(Operation, Notice)>,
     /// The log's answers to the removals of masters that the last review has requested.
     removals: BTreeMap<MasterId, ChangeState>,
     review_at: Option<Time>,
@@ -148,6 +151,12 @@ impl Procedures {
     /// Call this when a scheduler's report or directives may have changed.
     pub(super) fn review_soon(&mut self, now: Now) {
         self.review_by(now.mono + REVIEW_DELAY);
+    }
+
+    /// Call this when a new scheduler finds no free record in the registry. It repeats its request.
+    pub(super) fn on_records_exhausted(&mut self, now: Now) {
+        self.is_store_in_the_way = true;
+        self.review_by(now.mono);
     }
 
     /// Handles an input that concerns only procedures, and returns all others.
@@ -180,17 +189,6 @@ impl Procedures {
                 {
                     self.review_soon(now);
                 }
-                // The new leader of a scheduler needs its directives before it has reconciled its
-                // tasks, or it kills the replacements in flight as surplus.
-                if let Input::Stored {
-                    operation: Operation::ChangeScheduler { change, .. },
-                    ..
-                } = &input
-                    && matches!(change, SchedulerChange::Elect(_))
-                    && !self.running.is_empty()
-                {
-                    self.review_by(now.mono);
-                }
                 return Some(input);
             }
         }
@@ -200,7 +198,7 @@ impl Procedures {
     fn owns(&self, operation: &Operation) -> bool {
         match operation {
             Operation::ChangeScheduler { name, .. } => name == STORE_NAME,
-            other => self.revoking.as_ref() == Some(other),
+            other => self.revoking.as_ref().is_some_and(|(own, _)| own == other),
         }
     }
 
@@ -222,9 +220,22 @@ impl Procedures {
                 change: SchedulerChange::Write(_),
                 ..
             } => self.on_written(now, result, fx),
+            Operation::ChangeScheduler {
+                change: SchedulerChange::Remove(_),
+                ..
+            } => {
+                self.writing = None;
+                if result.is_ok() {
+                    self.ended.clear();
+                }
+            }
             // If the store was not created, the write that follows fails too.
             Operation::ChangeScheduler { .. } => {}
-            _ => self.revoking = None,
+            _ => {
+                if let (Some((_, notice)), Ok(())) = (self.revoking.take(), result) {
+                    fx.push(Effect::Notice(notice));
+                }
+            }
         }
     }
 
@@ -244,7 +255,12 @@ impl Procedures {
         if self.is_rescued && self.writing.is_none() {
             self.end_rescued(cx);
         }
+        let is_idle = self.running.is_empty() && self.writing.is_none();
+        if core::mem::take(&mut self.is_store_in_the_way) && is_idle {
+            self.remove_store(cx);
+        }
         while self.writing.is_none()
+            && !self.make_way(cx)
             && let Some((id, request)) = self.queue.pop_front()
         {
             let answer = match self.on_request(request, cx) {
@@ -283,8 +299,12 @@ impl Procedures {
                 HostOrder::Rebalance(order) => rebalance::advance(order, &mut turn),
                 HostOrder::Remove(order) => match removal::advance(order, &removals, &mut turn) {
                     Some(removal::Action::RemoveMaster(master)) => masters.push(master),
-                    Some(removal::Action::Revoke(operation)) if self.revoking.is_none() => {
-                        self.revoking = Some(operation.clone());
+                    Some(removal::Action::Revoke(host)) if self.revoking.is_none() => {
+                        let at = turn.cx.now.wall;
+                        let change = Change::Revoke { id: host, at };
+                        let operation = Operation::ChangeAccess(alloc::vec![change]);
+                        let id = running.record.procedure.id.clone();
+                        self.revoking = Some((operation.clone(), Notice::HostRevoked { id, host }));
                         turn.cx.fx.push(Effect::Store { operation });
                     }
                     Some(removal::Action::Revoke(_)) | None => {}

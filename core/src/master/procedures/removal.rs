@@ -3,7 +3,7 @@
 use super::context::{Context, Turn};
 use super::drain;
 use super::record::HostStage;
-use crate::access::{Change, HostId};
+use crate::access::HostId;
 use crate::ids::{AgentId, MasterId};
 use crate::log::ChangeState;
 use crate::message::hosts::{RemovalOrder, RemovedHost};
@@ -11,16 +11,16 @@ use crate::procedure::Outcome;
 use crate::registry::Operation;
 use crate::words::counted;
 use alloc::collections::BTreeMap;
+use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use alloc::{format, vec};
 
 const ADVICE: &str = "Repeat the command to continue.";
 
 /// What a removal requests, besides changes of agents. Each review repeats it until it is done.
 pub(super) enum Action {
     RemoveMaster(MasterId),
-    Revoke(Operation),
+    Revoke(HostId),
 }
 
 /// The master on the host. It may have been removed already.
@@ -198,8 +198,7 @@ fn revoke(order: &RemovalOrder, turn: &mut Turn<'_, '_>) -> Option<Action> {
         if drain::ends_if_reactivated(&order.drain, turn) || begins_master_removal(order, turn) {
             return None;
         }
-        let change = Change::Revoke { id, at };
-        return Some(Action::Revoke(Operation::ChangeAccess(vec![change])));
+        return Some(Action::Revoke(id));
     }
     let listed = order.drain.agents.iter().chain(&order.lost);
     let mut is_complete = true;

@@ -1,6 +1,6 @@
 //! Starts and cancels procedures. The driver has checked the permissions.
 
-use super::context::{Context, may_have_apps};
+use super::context::{Context, has_apps};
 use super::record::{HostRecord, HostStage};
 use super::store::{self, ProcedureWrite};
 use super::{Procedures, RunningProcedure, removal};
@@ -8,7 +8,7 @@ use crate::ids::{AgentId, MasterId};
 use crate::master::elections::Elections;
 use crate::message::hosts::{
     AGENTS_MAX, AT_ONCE_MAX, DrainOrder, HostOrder, MOVES_MAX, RebalanceOrder, RemovalOrder,
-    RemovedHost,
+    RemovedHost, SUBJECTS_MAX,
 };
 use crate::message::operator::{Refusal, Request};
 use crate::procedure::{Outcome, Phase, Procedure, ProcedureId, RUNNING_MAX, Start};
@@ -21,9 +21,6 @@ use alloc::{format, vec};
 
 /// The maximum size of an encoded order. With its record, it fits into the smallest batch.
 const ORDER_BYTES_MAX: usize = 384 << 10;
-
-/// How many hosts or apps a record lists as its subjects.
-const SUBJECTS_MAX: usize = 100;
 
 /// The maximum length of a subject or an author, in characters.
 const NAME_CHARS_MAX: usize = 255;
@@ -61,6 +58,28 @@ impl Procedures {
             Request::CancelProcedure { id, reactivate } => self.cancel(&id, reactivate, cx),
             other => unreachable!("{} is not about a procedure", other.name()),
         }
+    }
+
+    /// If the next request is a start beyond [`RUNNING_MAX`], ends the oldest drain that only
+    /// waits. So any number of agents can be draining. Returns whether it stores that.
+    pub(super) fn make_way(&mut self, cx: &mut Context<'_>) -> bool {
+        let Some((_, Request::StartProcedure { start, .. })) = self.queue.front() else {
+            return false;
+        };
+        if self.running.len() < RUNNING_MAX || self.find(&start.id).is_some() {
+            return false;
+        }
+        let waiting = self.running.values().filter(|one| !one.holds_agents());
+        let Some(oldest) = waiting.min_by_key(|one| one.record.procedure.started_at) else {
+            return false;
+        };
+        let mut record = oldest.record.clone();
+        let text = "Too many operations were running, so this one no longer waits. The drain \
+                    continues: see `tepui agents`.";
+        let at = cx.now.wall;
+        record.procedure.finish(at, Outcome::Cancelled, text);
+        self.write(ProcedureWrite::of(record), cx);
+        true
     }
 
     fn find(&self, id: &ProcedureId) -> Option<&Procedure> {
@@ -177,9 +196,10 @@ pub(super) fn check_support(
     elections: &Elections,
     registry: &Registry,
 ) -> Result<(), Refusal> {
+    let is_needed = |name: &str| has_apps(name, registry);
     let why = if let Some(master) = earlier_master {
         format!("master {} runs an earlier release", master.0)
-    } else if let Some((name, address)) = elections.earlier_instance(&may_have_apps) {
+    } else if let Some((name, address)) = elections.earlier_instance(&is_needed) {
         format!("the instance of {name} at {address} runs an earlier release")
     } else if !store::is_available(registry) {
         return Err(Refusal::Unsupported(format!(

@@ -37,7 +37,7 @@ const RECORD: &str = "record:";
 /// One transaction.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct ProcedureWrite {
-    /// The new record. Without one, the transaction removes the marker of a rescue.
+    /// The new record. Without one, the write removes the marker of a rescue, or the whole store.
     pub record: Option<HostRecord>,
     /// The order, if the procedure is new.
     pub order: Option<HostOrder>,
@@ -171,6 +171,14 @@ impl Procedures {
         };
         store(SchedulerChange::Write(part), cx);
         self.writing = Some(write);
+    }
+
+    /// Frees the registry's record for a scheduler, which deletes the ended procedures.
+    pub(super) fn remove_store(&mut self, cx: &mut Context<'_>) {
+        if let Some(record) = cx.registry.schedulers().get(STORE_NAME) {
+            store(SchedulerChange::Remove(record.term().number), cx);
+            self.writing = Some(ProcedureWrite::default());
+        }
     }
 
     pub(super) fn on_written(

@@ -188,8 +188,8 @@ pub fn apply(context: &Context<'_>, request: &ActRequest) -> Result<Acted, Stop>
     }
     let (mut preview, action) = planned(context, act)?;
     let expect = match action {
-        // A running operation changes the effects, and this request adds none.
-        Some(PlannedAction::Continue(_)) => "",
+        // An earlier operation has changed the effects, and this request adds none.
+        Some(PlannedAction::Continue(_) | PlannedAction::Nothing(_)) => "",
         _ => request.expect.as_str(),
     };
     let mismatch = preview.mismatch(expect, request.typed.as_deref());

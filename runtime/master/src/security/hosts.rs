@@ -370,7 +370,7 @@ pub(super) async fn certify(call: &SecurityRequest) -> Outcome<HostIdentity> {
 }
 
 /// Describes a host for messages.
-pub(super) fn describe(id: HostId, host: &Host) -> String {
+pub(crate) fn describe(id: HostId, host: &Host) -> String {
     let name = host.names.first().map_or("", String::as_str);
     match host.master {
         Some(MasterId(number)) => format!("host {id} ({name}, master {number})"),

@@ -15,6 +15,7 @@ mod tokens;
 
 pub use duties::perform_duties;
 pub use host_names::Hosts;
+pub(crate) use hosts::describe as describe_host;
 pub(crate) use routes::json_body;
 pub use routes::{need, router};
 pub(crate) use tokens::setting;

@@ -197,10 +197,14 @@ fn a_running_host_is_removed_only_if_its_tasks_and_volumes_can_go() {
     cluster.says(&["reactivate", &cluster.hosts[0].ip, "--yes"]);
     contains(&cluster.says(&remove), "Removed two");
     assert_eq!(tasks(&cluster, 0, "/any", 1)[0]["host"], "127.0.0.1");
-    until("the audit log has the start and the result", || {
-        let lines = cluster.says(&["audit", "remove-host-"]);
-        (lines.contains("Remove the host two") && lines.contains("succeeded")).then_some(())
-    });
+    until(
+        "the audit log has the start, the revocation and the result",
+        || {
+            let lines = cluster.says(&["audit", "remove-host-"]);
+            let texts = ["Remove the host two", "Revoked host", "succeeded"];
+            texts.iter().all(|text| lines.contains(text)).then_some(())
+        },
+    );
 }
 
 #[test]

@@ -5,7 +5,7 @@ use crate::masters::script::{given_id, info, reregister};
 use std::time::Duration;
 use tepui_core::access::{Bytes, Change, Host, HostId};
 use tepui_core::ids::{AgentId, FrameworkId, MasterId, Peer, TaskId};
-use tepui_core::master::{Effect, Input};
+use tepui_core::master::{Effect, Input, Notice, leading};
 use tepui_core::message::agent::{self, ToAgent};
 use tepui_core::message::directives::{
     AppMove, Directives, Evacuation, EvacuationAction, EvacuationProgress, MoveProgress,
@@ -44,6 +44,8 @@ pub struct Bench {
     pub directives: Directives,
     /// The moves that the scheduler has carried out.
     pub moved: Vec<AppMove>,
+    /// The hosts whose revocation a leader has announced.
+    pub revoked: Vec<HostId>,
     sent: SchedulerReport,
     term: Option<u64>,
     is_leading: bool,
@@ -68,6 +70,7 @@ impl Bench {
             busy_agents: Vec::new(),
             directives: Directives::default(),
             moved: Vec::new(),
+            revoked: Vec::new(),
             sent: SchedulerReport::default(),
             term: None,
             is_leading: false,
@@ -126,6 +129,42 @@ impl Bench {
             version: tepui_core::wire::VERSION,
             directives: reads_directives.then(|| self.directives.clone()),
         });
+    }
+
+    /// Connects a new process of the scheduler, which has neither a term nor directives.
+    pub fn restart_scheduler(&mut self) -> Peer {
+        self.term = None;
+        self.directives = Directives::default();
+        self.join(true);
+        self.instance.unwrap()
+    }
+
+    /// Connects the only instance of another scheduler, which was built with release 0.3.0.
+    pub fn join_other(&mut self, name: &str) {
+        let own = self.instance.replace(self.cluster.connect());
+        self.send(ToMaster::Join {
+            name: name.into(),
+            instance: 2,
+            address: name.into(),
+            term: None,
+            version: tepui_core::wire::OF_0_3,
+            directives: None,
+        });
+        self.instance = own;
+        self.run_for(STEP * 2);
+    }
+
+    /// The directives for `peer` that no step has handled yet.
+    pub fn unread_directives(&self, peer: Peer) -> Vec<&Directives> {
+        let mut all = Vec::new();
+        for message in self.cluster.to_scheduler(peer) {
+            if let ToScheduler::Replicated(message) = message
+                && let ToInstance::Directives(directives) = &**message
+            {
+                all.push(directives);
+            }
+        }
+        all
     }
 
     pub fn send(&mut self, message: ToMaster) {
@@ -201,6 +240,9 @@ impl Bench {
 
     fn on_effect(&mut self, effect: Effect) {
         match effect {
+            Effect::Notice(Notice::Cluster(leading::Notice::HostRevoked { host, .. })) => {
+                self.revoked.push(host);
+            }
             Effect::ToOperator { answer, .. } => self.answer = Some(answer),
             Effect::ToAgent { peer, message } if self.peers.contains(&peer) => match message {
                 ToAgent::Ping { .. } => {

@@ -7,10 +7,12 @@ use tepui_core::ids::MasterId;
 use tepui_core::master::Input;
 use tepui_core::message::directives::EvacuationAction::{self, Hold, ReplaceAll, StopRouted};
 use tepui_core::message::hosts::{DrainMethod, HostOrder};
-use tepui_core::message::operator::{Refusal, Request};
+use tepui_core::message::operator::{Refusal, Request, RequestId};
+use tepui_core::message::replicated::ToInstance;
+use tepui_core::message::scheduler::ToScheduler;
 use tepui_core::model::{AgentMark, DrainState};
-use tepui_core::procedure::{Outcome, Phase};
-use tepui_core::registry::snapshot;
+use tepui_core::procedure::{Outcome, Phase, RUNNING_MAX};
+use tepui_core::registry::{SCHEDULERS_MAX, snapshot};
 use tepui_core::wire;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -240,4 +242,89 @@ fn a_drain_that_was_abandoned_long_ago_does_nothing_more() {
     bench.instance = None;
     assert_eq!(bench.end("d").outcome, Outcome::TimedOut);
     assert_eq!(drain_state(&bench), None);
+}
+
+#[test]
+fn a_scheduler_gets_its_directives_together_with_its_term() {
+    let mut bench = replacing();
+    let peer = bench.restart_scheduler();
+    let is_lead = |message: &&ToScheduler| match message {
+        ToScheduler::Replicated(message) => matches!(**message, ToInstance::Lead { .. }),
+        _ => false,
+    };
+    let is_elected = |cluster: &Cluster| cluster.to_scheduler(peer).iter().any(is_lead);
+    bench.cluster.run_until(MINUTE, is_elected);
+    let directives = bench.unread_directives(peer);
+    assert_eq!(directives[0].evacuations[0].action, ReplaceAll);
+}
+
+#[test]
+fn no_task_is_stopped_on_an_agent_that_is_in_use_again() {
+    let mut bench = replacing();
+    bench.is_pending = |action| *action == StopRouted;
+    bench.run_until(|bench| bench.is_told(&StopRouted));
+    let agent_id = bench.agents[0].clone();
+    let request = Request::ReactivateAgent { agent_id };
+    let id = RequestId(1_000);
+    let leader = bench.leader;
+    bench.cluster.input(leader, Input::Operator { id, request });
+    let is_in_use = |cluster: &Cluster| cluster.node(leader).registry().operator().marks.is_empty();
+    bench.cluster.run_until(MINUTE, is_in_use);
+    let peer = bench.restart_scheduler();
+    bench.cluster.run_for(SECOND);
+    let directives = bench.unread_directives(peer);
+    let mut evacuations = directives.iter().flat_map(|one| &one.evacuations);
+    assert!(evacuations.all(|one| one.agents.is_empty()));
+}
+
+#[test]
+fn a_scheduler_that_returns_still_stops_its_tasks_in_order() {
+    let mut bench = Bench::start();
+    bench.instance = None;
+    bench.is_pending = |action| *action == StopRouted;
+    let order = start_first(&bench, 0);
+    bench.begin("d", MINUTE * 4, order).unwrap();
+    bench.run_until(|bench| !bench.record("d").notes.is_empty());
+    bench.join(true);
+    bench.run_for(SECOND * 3);
+    assert!(bench.is_told(&StopRouted));
+    assert_eq!(drain_state(&bench), None);
+}
+
+#[test]
+fn a_users_own_scheduler_neither_prevents_nor_delays_a_drain() {
+    let mut bench = Bench::start();
+    bench.join_other("own");
+    bench.begin("d", MINUTE, start_first(&bench, 0)).unwrap();
+    assert!(bench.reach("d", Phase::Draining) < SECOND * 2);
+}
+
+#[test]
+fn drains_that_only_wait_do_not_prevent_another() {
+    let mut bench = Bench::start();
+    bench.agents_finish = false;
+    for number in 0..=RUNNING_MAX {
+        let name = format!("d{number}");
+        bench.begin(&name, MINUTE * 60, plain(&bench)).unwrap();
+        bench.reach(&name, Phase::Draining);
+    }
+    assert!(!bench.record("d0").is_running() && bench.record("d1").is_running());
+    assert_eq!(drain_state(&bench), Some(DrainState::Draining));
+}
+
+#[test]
+fn operations_leave_the_last_record_to_a_scheduler() {
+    let mut bench = replacing();
+    for number in 2..SCHEDULERS_MAX {
+        bench.join_other(&format!("own-{number}"));
+    }
+    let is_stored = |bench: &Bench| bench.registry().schedulers().contains_key("last");
+    bench.join_other("last");
+    assert!(!is_stored(&bench) && bench.record("d").is_running());
+    bench.cancel("d", false).unwrap();
+    bench.join_other("last");
+    bench.join_other("last");
+    assert!(is_stored(&bench));
+    let refusal = bench.begin("e", MINUTE, start_first(&bench, 1));
+    assert!(matches!(refusal, Err(Refusal::Unsupported(_))));
 }

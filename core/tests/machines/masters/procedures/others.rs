@@ -85,6 +85,7 @@ fn assert_removed(bench: &mut Bench, master: MasterId) {
     let membership = bench.cluster.node(bench.leader).log().membership();
     assert!(!membership.contains(master));
     assert!(bench.registry().access().is_revoked(HostId(0)));
+    assert_eq!(bench.revoked, [HostId(0)]);
     assert!(bench.registry().gone().contains_key(&bench.agents[0]));
 }
 

@@ -9,6 +9,7 @@ pub mod rebalance;
 pub mod removal;
 pub mod stored;
 
+use super::preview::fingerprint;
 use super::{Act, Preview};
 use crate::answer::{Context, Given, Need, Refusal, Stop};
 use crate::link;
@@ -108,6 +109,8 @@ impl Plan {
     fn continuing(mut preview: Preview, id: &ProcedureId) -> Plan {
         let effect = format!("The operation {id} already does this, so no other one is started.");
         preview.effects.insert(0, effect);
+        // If the operation ends first, this preview must not confirm the effects of a new one.
+        preview.expect = fingerprint(id.as_str());
         let action = PlannedAction::Continue(id.clone());
         Plan { preview, action }
     }
@@ -116,9 +119,11 @@ impl Plan {
 impl PlanFacts {
     /// The running operation whose order satisfies `is_same`.
     fn running(&self, is_same: &dyn Fn(&HostOrder) -> bool) -> Option<&ProcedureId> {
-        let mut all = self.operations.iter();
-        let found =
-            all.find(|one| one.phase != Phase::Undoing && one.order.as_ref().is_some_and(is_same));
+        // A drain that only waits would not drain an agent again that was reactivated meanwhile.
+        let mut acting = self.operations.iter().filter(|one| {
+            one.phase != Phase::Undoing && (one.kind, one.phase) != (Kind::Drain, Phase::Draining)
+        });
+        let found = acting.find(|one| one.order.as_ref().is_some_and(is_same));
         found.map(|one| &one.id)
     }
 }
@@ -130,6 +135,12 @@ pub type Surveyor<'a> = &'a dyn Fn() -> Result<Survey, String>;
 pub type Exporter<'a> = &'a dyn Fn() -> Result<Export, String>;
 
 impl PlanQuestion {
+    /// Whether the answer needs the planner's search for moves, which is slow.
+    #[must_use]
+    pub const fn is_search(&self) -> bool {
+        matches!(self.act, Act::Rebalance { .. })
+    }
+
     /// Plans the change.
     ///
     /// # Errors
@@ -247,5 +258,46 @@ fn some_of<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     match names.len().saturating_sub(NAMED) {
         0 => text,
         more => format!("{text} and {more} more"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_repeated_drain_continues_only_one_that_still_acts() {
+        let act = Act::StartDrain {
+            agents: vec![String::from("S1"), String::from("S2")],
+            grace: None,
+            mark_gone: false,
+            start_first: false,
+            timeout: None,
+            id: None,
+        };
+        let plan = |operations| {
+            let facts = PlanFacts {
+                operations,
+                ..PlanFacts::default()
+            };
+            drain::plan(&act, &facts, &|| Err(String::new())).unwrap()
+        };
+        let PlannedAction::Start(first) = plan(Vec::new()).action else {
+            panic!("nothing runs yet");
+        };
+        let during = |phase| {
+            plan(vec![KnownOperation {
+                id: ProcedureId::of(Kind::Drain, 1),
+                kind: Kind::Drain,
+                author: None,
+                phase,
+                order: Some(first.order.clone()),
+            }])
+        };
+        let repeated = during(Phase::Replacing);
+        assert!(matches!(repeated.action, PlannedAction::Continue(_)));
+        assert!(!repeated.preview.expect.is_empty());
+        let action = during(Phase::Draining).action;
+        assert!(matches!(action, PlannedAction::Start(_)));
     }
 }

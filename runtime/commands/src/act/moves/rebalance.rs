@@ -13,6 +13,10 @@ use std::time::Duration;
 use tepui_api::act::Act;
 use tepui_core::procedure::Kind;
 
+/// The timeout for the preview and the start. The leader's search for moves can take a minute in a
+/// large cluster, and may wait for another one.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(180);
+
 /// Flags of `tepui rebalance`.
 #[derive(Clone, Debug, Args)]
 pub struct Flags {
@@ -43,7 +47,9 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
         timeout: Some(seconds(flags.timeout)),
         id: Some(id.to_string()),
     };
+    let usual = std::mem::replace(&mut session.timeout, SEARCH_TIMEOUT);
     let Some(preview) = preview(session, &act)? else {
+        session.timeout = usual;
         return fallback::rebalance::run(session, &act, consent);
     };
     if preview.ends == 0 {
@@ -60,6 +66,7 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
         timeout: None,
     };
     let (started, follower) = confirmed.start(session)?;
+    session.timeout = usual;
     let result = match follower {
         Some(mut follower) => follower.finish(session)?,
         None => started.done,

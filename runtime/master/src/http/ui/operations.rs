@@ -101,10 +101,14 @@ async fn authorize(
         },
     };
     let caller = &asked.caller;
-    master
-        .authorize(caller, &start)
-        .await
-        .map_err(Refusal::Forbidden)?;
+    let decided = master.authorize(caller, &start).await;
+    decided.map_err(|why| match action {
+        // The reason names an app, which the caller may not be allowed to see.
+        Action::KillTasks => Refusal::Forbidden(format!(
+            "Cancelling {id} requires the permission to move the tasks of all its apps."
+        )),
+        _ => Refusal::Forbidden(why),
+    })?;
     // The audit log must not show the permissions as a start.
     caller.audit_only_refusals();
     let agents = if reactivate {

@@ -8,8 +8,8 @@ use tepui_export::Source;
 use tepui_process::access::Caller;
 use tokio::sync::Semaphore;
 
-/// Allows only one capacity check or plan to run at a time, because each holds an export of the
-/// cluster in memory.
+/// Allows only one capacity check, or plan of a drain or removal, to run at a time, because each
+/// holds an export of the cluster in memory.
 pub static TURN: Semaphore = Semaphore::const_new(1);
 
 pub async fn answer(master: &MasterHttp, caller: &Caller, question: RoomQuestion) -> RoomAnswer {

@@ -273,6 +273,10 @@ fn event_of(notice: &Notice, me: impl Fn() -> u32) -> Option<Event> {
                 format!("Operation {id} {result}."),
             ))
         }
+        Notice::Cluster(Of::HostRevoked { id, host }) => {
+            let text = format!("Operation {id} has revoked host {host}.");
+            Some(event(EventKind::Operator, text))
+        }
         Notice::Cluster(notice) => of_agent(notice)
             .map(|(id, text)| Event {
                 agent_id: Some(Arc::from(id)),

@@ -18,6 +18,29 @@ use tepui_core::message::operator::{self, Request};
 use tepui_core::procedure::{ProcedureId, Start};
 use tepui_export::Source;
 use tepui_process::access::Caller;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+/// Allows one search for a rebalance at a time. It can take a minute, so it does not hold
+/// [`room::TURN`], for which drains and other previews wait.
+static SEARCH: Semaphore = Semaphore::const_new(1);
+
+/// Lets only one caller who cannot start a rebalance wait for [`SEARCH`]. So such callers delay a
+/// real rebalance by one search at most.
+static ONLOOKER: Semaphore = Semaphore::const_new(1);
+
+/// Waits for the turn to plan.
+async fn turn(is_search: bool, may_move: bool) -> Vec<SemaphorePermit<'static>> {
+    let queues: &[&'static Semaphore] = match (is_search, may_move) {
+        (false, _) => &[&room::TURN],
+        (true, true) => &[&SEARCH],
+        (true, false) => &[&ONLOOKER, &SEARCH],
+    };
+    let mut permits = Vec::new();
+    for queue in queues {
+        permits.push(queue.acquire().await.expect("nothing closes it"));
+    }
+    permits
+}
 
 fn not_leading() -> Refusal {
     Refusal::Rejected(String::from(
@@ -74,20 +97,18 @@ pub(in crate::http::ui) async fn plan(
     caller: &Caller,
     question: Box<PlanQuestion>,
 ) -> Result<Box<Plan>, Refusal> {
-    let turn = room::TURN.acquire().await;
+    let may_move = caller.rights().allows_some(Action::KillTasks)
+        || caller.may(Action::KillTasks, &Object::CLUSTER);
+    let turn = turn(question.is_search(), may_move).await;
     let (mut facts, source) = master.node.inspect(read).await.ok_or_else(not_leading)??;
     facts.author = author(caller);
     facts.hosts = master.security.listed_hosts();
-    let is_too_large = master.mirror.read(tepui_api::reserve::is_too_large) == Some(true);
     let now = master.clock.now().wall;
     let caller = caller.clone();
     let planning = tepui_spawn::spawn_blocking(move || {
         // Hold the permit in the blocking task, which continues even if the client disconnects.
         let _turn = turn;
         let export = || {
-            if is_too_large {
-                return Err(String::from("The cluster has too many tasks for a plan."));
-            }
             let export = source.export(now, &Reader(&caller));
             export.map_err(|_| String::from("This master cannot read a scheduler's state."))
         };
@@ -139,4 +160,26 @@ pub(in crate::http::ui) async fn start(
         Ok(done)
     });
     starting.await.unwrap_or_else(|_| Err(not_leading()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::turn;
+    use std::pin::pin;
+    use std::task::{Context, Waker};
+
+    #[test]
+    fn onlookers_delay_no_drain_and_a_rebalance_only_once() {
+        let cx = &mut Context::from_waker(Waker::noop());
+        let first = pin!(turn(true, false)).poll(cx);
+        assert!(first.is_ready());
+        assert!(pin!(turn(false, true)).poll(cx).is_ready());
+        let mut second = pin!(turn(true, false));
+        let mut operator = pin!(turn(true, true));
+        assert!(second.as_mut().poll(cx).is_pending());
+        assert!(operator.as_mut().poll(cx).is_pending());
+        drop(first);
+        assert!(second.poll(cx).is_pending());
+        assert!(operator.poll(cx).is_ready());
+    }
 }
