@@ -23,7 +23,7 @@ pub enum ProcedureRequest {
     /// Undoes a procedure that has not swapped its volumes yet.
     Cancel(ProcedureId),
     /// Stops waiting for an agent to undo the exchange of a conversion that has ended. The
-    /// original volume can then be used, although it may be empty. The new one is kept.
+    /// original volume can then be used if it has the data. The new one is kept.
     Abandon(ProcedureId),
     /// The client is still uploading.
     Renew(ProcedureId),

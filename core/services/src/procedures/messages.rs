@@ -240,7 +240,7 @@ impl Record {
                 "{} has not confirmed which volume has the data, so no task starts on the volume \
                  of {from}. The conversion is undone as soon as the agent responds. If its host is \
                  lost, run `tepui volumes restore {from}`. `tepui operations cancel --force {}` \
-                 gives up, and lets tasks start on a volume that may be empty.",
+                 gives up, and keeps both volumes.",
                 self.target_name, self.common.id
             ));
         }

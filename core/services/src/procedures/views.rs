@@ -4,7 +4,7 @@ use super::holds::is_applied;
 use super::record::{DataOrigin, Record, VolumePair};
 use super::{Host, Procedures, View};
 use crate::api::{Transfer, TransferStep, VolumeProcedure, VolumeSet};
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -37,6 +37,13 @@ impl Procedures {
 
     pub fn transfers(&self) -> &[Arc<Transfer>] {
         &self.transfers
+    }
+
+    /// The ids of the backups that must not expire yet. A new leader would read them again.
+    pub fn needed_backups(&self) -> BTreeSet<Arc<str>> {
+        let pairs = self.before_swap().flat_map(|record| &record.pairs);
+        let backups = pairs.filter_map(VolumePair::backup);
+        backups.map(|backup| Arc::clone(&backup.label.id)).collect()
     }
 
     /// See [`crate::Services::agents_of_procedures`].

@@ -98,7 +98,8 @@ impl Services {
                 self.with_routing(turn, |machine, turn| machine.request(request, turn))?;
             }
             Request::Backups(request) => {
-                return self.ask_volumes(volumes::Request::Backups(request), turn);
+                let needed = self.procedures.needed_backups();
+                return self.ask_volumes(volumes::Request::Backups(request, needed), turn);
             }
             Request::Procedures(request) => return self.ask_procedures(request, turn),
             Request::StoreMoves => self.store_moves(turn),

@@ -147,6 +147,33 @@ fn each_period_gets_one_backup_on_another_host_even_with_a_new_leader() {
 }
 
 #[test]
+fn a_backup_does_not_expire_while_a_restore_needs_it() {
+    let mut site = Site::with(&["b"]);
+    let first = Arc::clone(&site.listed()[0].label.id);
+    let mut order = site.host.order(VolumeWork::Restore {
+        app: path("/db"),
+        from: RestoreSource::Backup(Arc::clone(&first)),
+        agent: None,
+        replace: None,
+    });
+    (order.start.timeout, order.wait) = (DAY, DAY);
+    let cancel = ProcedureRequest::Cancel(order.start.id.clone());
+    for (request, is_kept) in [
+        (ProcedureRequest::Start(Arc::new(order)), true),
+        (cancel, false),
+    ] {
+        site.host
+            .bench
+            .request(Request::Procedures(request))
+            .unwrap();
+        for _ in 0..3 {
+            site.pass(HOUR);
+        }
+        assert_eq!(site.files.contains_key(&first), is_kept);
+    }
+}
+
+#[test]
 fn failed_backups_replace_nothing_and_are_reported() {
     let mut site = Site::with(&["b"]);
     site.pass(HOUR);
@@ -313,4 +340,24 @@ fn a_policy_needs_a_volume_a_copy_to_keep_and_room_for_its_command() {
     small.disk = tepui_core::resources::Scalar::from_units(10);
     small.backup.as_mut().unwrap().command = Some("dump".into());
     assert_eq!(refused(&small), ["/disk"]);
+}
+
+#[test]
+fn an_expired_backup_stays_if_the_newer_ones_are_lost_before_its_host_returns() {
+    let mut site = Site::with(&["b", "c"]);
+    let first = site.listed().remove(0);
+    let index = if first.agent.hostname == "b" { 1 } else { 2 };
+    site.host.lose(index, TaskState::Unreachable);
+    for _ in 0..3 {
+        site.pass(HOUR);
+    }
+    assert!(!site.listed().contains(&first));
+    site.is_failing = true;
+    site.files.retain(|id, _| *id == first.label.id);
+    site.run(8);
+    site.host.machines[index].away = None;
+    site.host.bench.fail_over();
+    site.host.reconcile();
+    site.run(8);
+    assert!(site.files.contains_key(&first.label.id) && site.listed().contains(&first));
 }

@@ -103,7 +103,16 @@ fn a_volume_that_may_have_newer_data_waits_for_a_decision() {
         if is_cut_off {
             host.disconnect(0);
         }
-        let second = host.restore("/db", &other);
+        let spare = host.bench.request(Request::Spare(path("/db"), other));
+        let Ok(Reply::Spare(second)) = spare else {
+            panic!("{spare:?}");
+        };
+        host.run(2);
+        host.bench.change(Change::Attach {
+            volumes: [Arc::clone(&second)].into(),
+            replace: [Arc::clone(&first)].into(),
+        });
+        host.run(6);
         host.machines[0].away = None;
         host.run(3);
         host.bench.fail_over();
@@ -121,6 +130,23 @@ fn a_volume_that_may_have_newer_data_waits_for_a_decision() {
         }
         host.bench.wait(10 * DAY);
         assert_eq!((warnings(&host), host.deletions()), (vec![], vec![]));
+    }
+}
+
+#[test]
+fn a_move_by_a_client_leaves_its_source_without_a_warning_or_an_expiry() {
+    for (instances, expected) in [(0, 0), (1, 1)] {
+        let mut host = Host::with(&db());
+        let other = host.add("other");
+        host.change(scaled(instances));
+        host.restore("/db", &other);
+        host.bench.fail_over();
+        host.bench.wait(10 * DAY);
+        host.run(3);
+        assert_eq!(
+            (warnings(&host).len(), host.deletions()),
+            (expected, vec![])
+        );
     }
 }
 

@@ -40,7 +40,7 @@ fn restore_of(app: PathId, from: RestoreSource) -> VolumeWork {
 }
 
 impl Host {
-    fn order(&self, work: VolumeWork) -> ProcedureOrder {
+    pub(super) fn order(&self, work: VolumeWork) -> ProcedureOrder {
         let report = |machine: &hosts::Machine| AgentReport {
             agent: Arc::new(Agent {
                 id: machine.agent_id.clone(),

@@ -87,7 +87,8 @@ pub enum Request {
     Wipe(Arc<str>),
     WipeRemoved(Version),
     SetAside(Arc<str>),
-    Backups(BackupRequest),
+    /// With the ids of the backups that restores are about to read.
+    Backups(BackupRequest, BTreeSet<Arc<str>>),
 }
 
 /// Timers with the same deadline fire in the order of these variants.
@@ -368,7 +369,9 @@ impl Volumes {
                 }
             }
             Request::SetAside(key) => self.set_aside(&key, turn)?,
-            Request::Backups(request) => return self.handle_backups(request, turn),
+            Request::Backups(request, needed) => {
+                return self.handle_backups(request, &needed, turn);
+            }
         }
         Ok(Reply::Done)
     }

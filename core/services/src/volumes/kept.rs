@@ -64,11 +64,15 @@ pub struct Kept {
     /// it yet. Its retention is never `Timed`, so that release 0.3.0 keeps it too.
     #[serde(default)]
     pub(super) is_undecided: bool,
+    /// Whether a client seems to have moved the data. That is a guess, so it only spares users the
+    /// warning about an undecided volume.
+    #[serde(default)]
+    pub(super) seems_moved: bool,
 }
 
 impl Kept {
-    /// Whether users are warned that the volume may have newer data than its replacement. Lost and
-    /// disputed volumes have their own warnings.
+    /// Whether the volume may have newer data than its replacement, and is neither lost nor
+    /// disputed. Such volumes have their own warnings.
     pub(super) fn awaits_decision(&self) -> bool {
         self.is_undecided && self.retention == Retention::Indefinite
     }
@@ -129,7 +133,7 @@ impl Volumes {
     /// Adds or updates the record of a kept (unattached) volume, and stores it. Cancels its expiry
     /// unless its retention is `Timed`. The volume's app converges afterwards, because the record
     /// may block or unblock its launches.
-    fn put_kept(&mut self, key: &Arc<str>, mut kept: Kept, turn: &mut Turn<'_>) {
+    pub(super) fn put_kept(&mut self, key: &Arc<str>, mut kept: Kept, turn: &mut Turn<'_>) {
         if kept.retention != Retention::Timed {
             // Release 0.2.0 ignores the retention, and would delete the volume at `until`.
             kept.until = after(turn.now.wall, NO_END);
@@ -293,6 +297,7 @@ impl Volumes {
             is_unseen: keeping.state == VolumeState::Replaced,
             number,
             is_undecided: keeping.is_undecided,
+            seems_moved: false,
         };
         self.add_kept(key, kept, keeping.time, turn);
     }
@@ -379,6 +384,7 @@ impl Volumes {
             is_unseen: false,
             number: None,
             is_undecided: false,
+            seems_moved: false,
         };
         let key = format!("{}.{}", id.flat(), turn.host.random_id());
         let key: Arc<str> = key.into();

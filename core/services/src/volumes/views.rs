@@ -159,7 +159,8 @@ impl Volumes {
     fn undecided(&self, app: &PathId) -> Vec<DataWarning> {
         let mut warnings = Vec::new();
         for (key, kept) in of_app(&self.kept, app) {
-            if let Some(agent) = kept.agent.as_ref().filter(|_| kept.awaits_decision()) {
+            let is_reported = kept.awaits_decision() && !kept.seems_moved;
+            if let Some(agent) = kept.agent.as_ref().filter(|_| is_reported) {
                 warnings.push(DataWarning {
                     app: app.clone(),
                     is_critical: false,

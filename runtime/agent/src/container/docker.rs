@@ -270,7 +270,14 @@ impl Containers {
         seclude(&prepared.sandbox)
             .map_err(|error| format!("cannot close the sandbox to other users: {error}"))?;
         let mut new_volumes = Vec::new();
+        // Other containers may be using a shared volume.
+        let is_alone = !task.resources.iter().any(|item| item.kind.shared);
         for found in volumes::find(&settings.volumes, &task.resources, &prepared.user)? {
+            if is_alone && !found.read_only {
+                // The data may come from a named volume, or from a container with an id map.
+                let made = settings.isolation.numbering().make_plain(&found.directory);
+                made.map_err(|error| format!("cannot convert the owners in a volume: {error}"))?;
+            }
             lead_into(&found, &mut info);
             let volume = host_volume(&found.directory, found.path, found.read_only);
             info.volumes.push(volume);

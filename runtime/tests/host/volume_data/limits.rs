@@ -73,6 +73,38 @@ fn a_volume_may_outgrow_its_size_until_the_disk_runs_short() {
 }
 
 #[test]
+fn a_short_disk_stops_the_writers_of_a_named_volume_and_not_its_readers() {
+    if !is_root() {
+        return;
+    }
+    let mut cluster = Cluster::start(1, 0);
+    let disk = SmallDisk::mount(&cluster.work_dir("agent", 0).join("volumes"), 64).unwrap();
+    cluster.add_agent(&[
+        "--min_free_disk_bytes=4000000",
+        "--container_disk_watch_interval=300ms",
+        // The small disk need not have ID-mapped mounts.
+        "--no_isolation=user_namespace",
+    ]);
+    let site = Site::of(cluster, "0.4");
+    let apps = ["one", "two", "reader"].map(|id| {
+        let writes = id != "reader";
+        let mount =
+            json!({ "volume": "data", "path": "data", "readOnly": !writes, "concurrent": writes });
+        json!({ "id": id, "cpus": 0.1, "mem": 32, "cmd": "exec sleep 600", "volumes": [mount] })
+    });
+    site.deploy(&json!({ "id": "/shop", "volumes": { "data": {} }, "apps": apps }));
+    fs::write(site.directory("/shop/data").join("rows"), vec![1; 54 << 20]).unwrap();
+    for app in ["/shop/one", "/shop/two"] {
+        until("the writer is killed", || {
+            let why = site.says(&["why", app]);
+            why.contains("uses the most unreserved space").then_some(())
+        });
+    }
+    assert!(!site.says(&["why", "/shop/reader"]).contains("Last failure"));
+    drop(disk);
+}
+
+#[test]
 fn a_stop_that_needs_sigkill_is_reported() {
     let site = Site::of(Cluster::pair(&[], &[]), "0.4");
     let mut app = app("/db", "trap '' TERM; touch data/deaf", 1);

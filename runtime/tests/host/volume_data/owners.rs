@@ -91,3 +91,35 @@ fn a_backup_by_a_command_keeps_the_owner_of_its_volume() {
     assert_eq!(owners(&restored, [".", "dump"]), [33, 33]);
     assert_eq!(restored.metadata().unwrap().mode() & 0o7777, 0o1777);
 }
+
+#[test]
+fn a_command_backs_up_a_named_volume_with_the_owners_that_its_task_sees() {
+    if !is_possible() {
+        return;
+    }
+    let mut cluster = Cluster::start(1, 0);
+    for name in ["--hostname=localhost", "--hostname=127.0.0.1"] {
+        cluster.add_agent(&[name, "--containerizers=mesos"]);
+    }
+    let site = Site::of(cluster, "0.4");
+    // Without an image, the task writes its copy with plain ids.
+    let line = "cd data; test -e rows || { touch rows; chown 33 rows; }; \
+                stat -c %u rows >seen; exec sleep 600";
+    let app = json!({
+        "id": "db", "cpus": 0.1, "mem": 32, "cmd": line, "user": "root",
+        "volumes": [{ "volume": "data", "path": "data" }],
+    });
+    let command = "cp -p data/rows $TEPUI_BACKUP_DIR";
+    let data = json!({ "backup": { "every": "daily", "app": "db", "command": command } });
+    site.deploy(&json!({ "id": "/shop", "volumes": { "data": data }, "apps": [app] }));
+    until_exists(&site.directory("/shop/data").join("seen"));
+    site.says(&["volumes", "backup", "/shop/data"]);
+    site.says(&["volumes", "restore", "/shop/data", "--yes"]);
+    let seen = site.directory("/shop/data").join("seen");
+    let read = || {
+        std::fs::read_to_string(&seen)
+            .ok()
+            .filter(|text| !text.is_empty())
+    };
+    assert_eq!(until("the task reads the restored file", read), "33\n");
+}

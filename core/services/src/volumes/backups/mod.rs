@@ -175,9 +175,14 @@ impl Volumes {
             || apps.with_backup_policy().next().is_some()
     }
 
-    pub(super) fn handle_backups(&mut self, request: BackupRequest, turn: &mut Turn<'_>) -> Answer {
+    pub(super) fn handle_backups(
+        &mut self,
+        request: BackupRequest,
+        needed: &BTreeSet<Arc<str>>,
+        turn: &mut Turn<'_>,
+    ) -> Answer {
         match request {
-            BackupRequest::Poll => return Ok(Reply::BackupJobs(self.poll_backups(turn))),
+            BackupRequest::Poll => return Ok(Reply::BackupJobs(self.poll_backups(needed, turn))),
             BackupRequest::Listed {
                 agent_id,
                 serial,
@@ -191,13 +196,13 @@ impl Volumes {
         Ok(Reply::Done)
     }
 
-    fn poll_backups(&mut self, turn: &mut Turn<'_>) -> Vec<BackupJob> {
+    fn poll_backups(&mut self, needed: &BTreeSet<Arc<str>>, turn: &mut Turn<'_>) -> Vec<BackupJob> {
         self.plan_listings(turn.now, turn.apps());
         self.update_schedules(turn);
         // During the search after a rescue, it is not known yet which volumes the apps use.
         if turn.apps().is_reconciled && !self.is_searching() {
             self.start_backups(turn);
-            self.expire_backups(turn);
+            self.expire_backups(needed, turn);
         }
         self.plan_backup_deletions(turn);
         self.update_backup_warnings(turn.now.wall, turn.apps());

@@ -1,9 +1,10 @@
 //! Deletes backups. Each deletion is stored until the agent confirms it.
 
 use super::super::DAY;
-use super::{Turn, Volumes, elapsed};
-use crate::api::{Availability, BackupOrigin, DeletionCause, Error, Event};
+use super::{Backups, Turn, Volumes, elapsed};
+use crate::api::{Availability, Backup, BackupOrigin, DeletionCause, Error, Event};
 use crate::keys::{self, BACKUP};
+use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
@@ -16,10 +17,30 @@ const DELETION_WAIT: Duration = DAY.saturating_mul(30);
 /// The wait before an agent that failed to delete a backup is asked again.
 const RETRY: Duration = Duration::from_secs(5);
 
+impl Backups {
+    /// Whether `backup` can be read, and no newer one of its volume can. `None` until the agents of
+    /// the newer ones have been listed.
+    fn is_newest_available(&self, backup: &Backup) -> Option<bool> {
+        if self.stores.availability(backup) != Availability::Available {
+            return Some(false);
+        }
+        let mut verdict = Some(true);
+        let all = self.of_volume(&backup.label.volume);
+        for newer in all.filter(|other| other.label.serial > backup.label.serial) {
+            match self.stores.availability(newer) {
+                Availability::Available => return Some(false),
+                Availability::Unknown => verdict = None,
+                Availability::Unreachable | Availability::Missing => {}
+            }
+        }
+        verdict
+    }
+}
+
 impl Volumes {
     /// Deletes each scheduled backup of an attached volume that has `keep` newer ones. Only backups
-    /// that their agents have confirmed count as newer.
-    pub(super) fn expire_backups(&mut self, turn: &mut Turn<'_>) {
+    /// that their agents have confirmed count as newer. Those that are `needed` stay.
+    pub(super) fn expire_backups(&mut self, needed: &BTreeSet<Arc<str>>, turn: &mut Turn<'_>) {
         let backups = &self.backups;
         let mut expired = Vec::new();
         for key in backups.schedules.keys() {
@@ -41,7 +62,7 @@ impl Volumes {
                 }
             }
         }
-        for id in &expired {
+        for id in expired.iter().filter(|id| !needed.contains(*id)) {
             self.delete_backup(id, DeletionCause::Expired, turn);
         }
     }
@@ -51,7 +72,8 @@ impl Volumes {
         let Some(record) = self.backups.records.get(id) else {
             return Err(Error::NoVolume(id.into()));
         };
-        if record.deletion.is_none() {
+        // Unlike an expiry, a wipe is final.
+        if matches!(record.deletion, None | Some((DeletionCause::Expired, _))) {
             self.delete_backup(id, DeletionCause::Wiped, turn);
         }
         Ok(())
@@ -68,11 +90,23 @@ impl Volumes {
     pub(super) fn plan_backup_deletions(&mut self, turn: &mut Turn<'_>) {
         let backups = &mut self.backups;
         let mut abandoned = Vec::new();
+        let mut needed = Vec::new();
         for (id, record) in &backups.records {
-            let Some((_, decided_at)) = record.deletion else {
+            let Some((cause, decided_at)) = record.deletion else {
                 continue;
             };
             if backups.stores.responds(&record.backup.agent.id) {
+                // The newer backups may have been lost while this one's agent was absent.
+                if cause == DeletionCause::Expired && !backups.deleting.contains(id) {
+                    match backups.is_newest_available(&record.backup) {
+                        Some(false) => {}
+                        Some(true) => {
+                            needed.push(record.clone());
+                            continue;
+                        }
+                        None => continue,
+                    }
+                }
                 if backups.deleting.len() < DELETIONS_MAX {
                     backups.deleting.insert(Arc::clone(id));
                 }
@@ -81,6 +115,10 @@ impl Volumes {
             {
                 abandoned.push(Arc::clone(id));
             }
+        }
+        for mut record in needed {
+            record.deletion = None;
+            backups.put(record, turn.step);
         }
         for id in &abandoned {
             backups.deleting.remove(id);

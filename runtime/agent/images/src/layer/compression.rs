@@ -2,7 +2,7 @@
 //! wrong.
 
 use super::refused;
-use flate2::bufread::MultiGzDecoder;
+use flate2::bufread::GzDecoder;
 use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 use std::fs::File;
@@ -12,6 +12,9 @@ use std::thread;
 
 const BUFFER: usize = 64 * 1024;
 const MAGIC_BYTES: u64 = 8;
+
+/// The most padding at the end of a file. tar fills its last record with zeros.
+pub(super) const PADDING_BYTES_MAX: u64 = 16 << 20;
 
 /// The uncompressed data passes between the threads in parts of this size.
 const PART: usize = 256 * 1024;
@@ -68,7 +71,7 @@ pub(super) fn decoder(mut blob: Box<dyn Read>) -> io::Result<Box<dyn Read>> {
     let whole: Box<dyn Read> = Box::new(Cursor::new(start.clone()).chain(blob));
     let source = BufReader::with_capacity(BUFFER, whole);
     Ok(match start[..] {
-        [0x1f, 0x8b, ..] => Box::new(MultiGzDecoder::new(source)),
+        [0x1f, 0x8b, ..] => Box::new(Gzip(Some(GzDecoder::new(source)))),
         // Zstandard. The second pattern is the magic number of a skippable frame.
         [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => {
             Box::new(Zstandard::new(source))
@@ -79,6 +82,40 @@ pub(super) fn decoder(mut blob: Box<dyn Read>) -> io::Result<Box<dyn Read>> {
         }
         _ => Box::new(source),
     })
+}
+
+/// Skips zeros, and returns whether more follows. bsdtar pads what it writes to a pipe, after the
+/// compression.
+fn has_more(source: &mut dyn BufRead) -> io::Result<bool> {
+    let mut skipped = 0;
+    while skipped <= PADDING_BYTES_MAX {
+        let bytes = source.fill_buf()?;
+        let zeros = bytes.iter().take_while(|byte| **byte == 0).count();
+        if zeros == 0 {
+            return Ok(!bytes.is_empty());
+        }
+        source.consume(zeros);
+        skipped += zeros as u64;
+    }
+    Err(refused("too many zeros follow its compressed data"))
+}
+
+/// Decompresses all members of a gzip file. `None` after the last.
+struct Gzip(Option<GzDecoder<BufReader<Box<dyn Read>>>>);
+
+impl Read for Gzip {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while let Some(member) = &mut self.0 {
+            let count = member.read(buffer)?;
+            if count > 0 || buffer.is_empty() {
+                return Ok(count);
+            }
+            let continues = has_more(member.get_mut())?;
+            let ended = self.0.take().filter(|_| continues);
+            self.0 = ended.map(|ended| GzDecoder::new(ended.into_inner()));
+        }
+        Ok(0)
+    }
 }
 
 /// Decompresses all frames of a file. Some tools write one frame per file of the layer.
@@ -97,7 +134,7 @@ impl Zstandard {
 
     /// Starts the next frame, if there is one.
     fn next_frame(&mut self) -> io::Result<bool> {
-        while !self.source.fill_buf()?.is_empty() {
+        while has_more(&mut self.source)? {
             match self.decoder.init(&mut self.source) {
                 Ok(()) => return Ok(true),
                 Err(FrameDecoderError::ReadFrameHeaderError(ReadFrameHeaderError::SkipFrame {

@@ -194,10 +194,9 @@ impl Directories {
     /// Compares a volume's directory with its ledger entry, and updates the entry. Returns `None`
     /// if the volume has never had a directory.
     fn examine(&self, ledger: &mut Ledger, volume_dir: &Path) -> Result<Option<Directory>, String> {
-        let entry = ledger
-            .volumes
-            .entry(key(&self.root, volume_dir))
-            .or_default();
+        let key = key(&self.root, volume_dir);
+        let heir = ledger.heir_of(&key).map(PathBuf::from);
+        let entry = ledger.volumes.entry(key).or_default();
         let id = id_of(volume_dir);
         let path = volume_dir.display();
         let problem = match Directory::at(volume_dir) {
@@ -207,7 +206,18 @@ impl Directories {
                 self.problems.lock().remove(volume_dir);
                 return Ok(None);
             }
-            Ok(None) => format!("{path} does not exist"),
+            Ok(None) => {
+                if let Some(heir) = heir {
+                    // Each conversion passes through this state, so it is not reported.
+                    self.problems.lock().remove(volume_dir);
+                    return Err(format!(
+                        "a conversion has given the data of volume '{id}' to volume '{}': see \
+                         `tepui operations` and `tepui volumes`",
+                        id_of(&heir)
+                    ));
+                }
+                format!("{path} does not exist")
+            }
             Ok(Some(found)) if entry.is_replaced_by(&found) => {
                 format!("{path} was replaced by an empty directory")
             }
@@ -265,6 +275,11 @@ impl Directories {
                 tracing::warn!("cannot delete the staged files of volume '{id}': {error}");
             }
             let key = key(&self.root, &volume_dir);
+            let has_given = ledger.current.heir_of(&key).is_some();
+            if has_given && matches!(Directory::at(&volume_dir), Ok(None)) {
+                // The deletion must not wait for this directory to return.
+                ledger.current.volumes.remove(&key);
+            }
             let exchanges = &mut ledger.current.exchanges;
             exchanges.retain(|one| one.from != key && one.to != key);
             if is_destroy {

@@ -151,6 +151,12 @@ impl Change {
 }
 
 impl Ledger {
+    /// The key of the volume to which the volume `key` has given its data, or is giving it.
+    pub(super) fn heir_of(&self, key: &str) -> Option<&str> {
+        let mut given = self.exchanges.iter().filter(|one| !one.is_revoked);
+        Some(&given.find(|one| one.from == key)?.to)
+    }
+
     /// Reconciles the entries with the agent's journal. They can differ after a crash, after
     /// running a release that has no ledger, or after the work directory was restored. `kept` has
     /// the volumes that exist after `writes`.

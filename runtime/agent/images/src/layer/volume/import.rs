@@ -4,7 +4,7 @@
 //! the directories of each member, and then passes it to the unpacker of Tepui's own archives.
 
 use super::super::archive::{Archive, Member};
-use super::super::compression::decoder;
+use super::super::compression::{PADDING_BYTES_MAX, decoder};
 use super::super::refused;
 use super::unpack::{Target, Unpacker, open_directory, parts, unreadable};
 use super::{CHECKSUM, about};
@@ -15,10 +15,11 @@ use std::slice;
 use tar::EntryType;
 
 const DAMAGED: &str = "the file is truncated or damaged";
+const EMPTY: &str = "the file is empty, or its archive has no members";
 const FOREIGN: &str = "the file is not a tar archive, either plain or compressed by gzip or zstd";
 
-/// The most padding after the last member. tar fills its last record with zeros.
-const PADDING_BYTES_MAX: u64 = 16 << 20;
+/// The type of the member that `tar --label` writes. It is not a file.
+const LABEL: u8 = b'V';
 
 /// Unpacks a tar file, which may be compressed, into the new directory of `target`. Owners and
 /// set-user-id bits are treated as by [`unpack`](super::unpack).
@@ -35,7 +36,7 @@ pub fn import(source: Box<dyn Read>, target: &Target, trusts_programs: bool) -> 
     };
     let mut member = match archive.next() {
         Ok(Some(first)) => first,
-        Ok(None) => return Err(refused("the file is empty, or its archive has no members")),
+        Ok(None) => return Err(refused(EMPTY)),
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
             return Err(unreadable(DAMAGED, &error));
         }
@@ -60,13 +61,16 @@ pub fn import(source: Box<dyn Read>, target: &Target, trusts_programs: bool) -> 
     if !archive.has_end_mark {
         return Err(refused(format!("{DAMAGED}: its end mark is missing")));
     }
-    // Reading to the end also verifies the checksum of a compressed file.
+    // Reading to the end also verifies the checksum of a gzip file.
     let mut rest = Vec::new();
     let mut source = archive.into_source().take(PADDING_BYTES_MAX + 1);
     let read = source.read_to_end(&mut rest);
     read.map_err(|error| unreadable(DAMAGED, &error))?;
     if source.limit() == 0 || rest.iter().any(|byte| *byte != 0) {
         return Err(refused(format!("{DAMAGED}: data follows its end mark")));
+    }
+    if importer.unpacker.open.is_empty() {
+        return Err(refused(EMPTY));
     }
     importer.unpacker.close(0)
 }
@@ -90,8 +94,12 @@ struct Importer<'a> {
 
 impl Importer<'_> {
     fn add(&mut self, mut member: Member, content: &mut dyn Read) -> io::Result<()> {
+        let has_slash = member.name.ends_with(b"/");
         member.name = self.in_volume(&member.name);
         match member.kind {
+            kind if kind.as_byte() == LABEL => return Ok(()),
+            // As in GNU tar, for programs that mark a directory only in this way.
+            EntryType::Regular if has_slash => member.kind = EntryType::Directory,
             EntryType::Link => member.link = self.in_volume(&member.link),
             EntryType::Continuous => member.kind = EntryType::Regular,
             EntryType::GNUSparse => {

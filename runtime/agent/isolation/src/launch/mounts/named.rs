@@ -6,18 +6,23 @@
 //! host's root.
 
 use super::owner::{change_owners, has_other_names};
-use super::persistent::{give_unused, inside};
+use super::persistent::{give_unused, inside, store};
 use super::seed::Seed;
 use crate::spec::IdMap;
 use composefs_ioctls::mount::mount_setattr_idmap;
-use rustix::fs::{Mode, Stat, fchmod, fstat};
+use rustix::fs::{Mode, Stat, fchmod, fgetxattr, fstat};
 use rustix::process::geteuid;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::OwnedFd;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+
+/// The attribute of a directory whose owners have all been converted. It has the directory's inode
+/// number, so it does not hold for a copy.
+const CONVERTED: &str = "user.tepui.converted";
 
 /// The maximum number of hard-linked files whose names are counted. Further ones keep their ids.
 const LINKED_MAX: usize = 1 << 20;
@@ -49,10 +54,46 @@ impl Numbering {
     /// If an I/O operation fails. The next call continues the work.
     pub fn convert(self, directory: &Path) -> io::Result<()> {
         let top = OwnedFd::from(File::open(directory)?);
-        let owner = fstat(&top)?.st_uid;
-        if owner == self.on_disk(owner) || !geteuid().is_root() {
+        let found = fstat(&top)?;
+        // The directory's owner does not tell how its files are numbered. In Docker Engine, an
+        // app's own volume has a shifted one and plain files, and so has a backup by a command.
+        let inode = found.st_ino.to_string();
+        let mut mark = [0; 20];
+        let length = fgetxattr(&top, CONVERTED, &mut mark[..]).unwrap_or(0);
+        let is_converted =
+            mark[..length] == *inode.as_bytes() && found.st_uid == self.on_disk(found.st_uid);
+        if is_converted || !geteuid().is_root() {
             return Ok(());
         }
+        self.renumber(&top)?;
+        Ok(store(&top, CONVERTED, &inode)?)
+    }
+
+    /// Gives plain ids to an app's own volume whose files were stored with shifted ones, for a
+    /// container that has no id map.
+    ///
+    /// # Errors
+    /// If an I/O operation fails. The next call continues the work.
+    pub fn make_plain(self, directory: &Path) -> io::Result<()> {
+        let top = OwnedFd::from(File::open(directory)?);
+        let Some(owner) = inside(self.ids, fstat(&top)?.st_uid).filter(|_| geteuid().is_root())
+        else {
+            return Ok(());
+        };
+        // The agent also gives new volumes in Docker Engine to the shifted root.
+        let is_shifted = |found: fs::Metadata| inside(self.ids, found.uid()).is_some();
+        let mut entries = fs::read_dir(directory)?.flatten();
+        if owner == 0 && !entries.any(|entry| entry.metadata().is_ok_and(is_shifted)) {
+            return Ok(());
+        }
+        let plain = Numbering {
+            is_shifted: false,
+            ..self
+        };
+        plain.renumber(&top)
+    }
+
+    fn renumber(self, top: &OwnedFd) -> io::Result<()> {
         let names = RefCell::new(BTreeMap::new());
         let new_owner = |file: &Stat| {
             let new = (self.on_disk(file.st_uid), self.on_disk(file.st_gid));
@@ -74,7 +115,7 @@ impl Numbering {
             }
             Some(new)
         };
-        Ok(change_owners(&top, &new_owner)?)
+        Ok(change_owners(top, &new_owner)?)
     }
 
     /// Makes a volume ready to be mounted, and returns whether it is known to be empty. Waits while
@@ -137,7 +178,7 @@ pub fn unshift(mount: &OwnedFd, namespace: &Path) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::os::unix::fs::{MetadataExt, chown};
+    use std::os::unix::fs::chown;
 
     const FIRST: u32 = 100_000;
 
@@ -168,6 +209,27 @@ mod tests {
             let owners = owners.map(|found| (found.uid(), found.gid()));
             assert_eq!(owners, [(first, first), (first + 7, first + 8), (7, 8)]);
         }
+    }
+
+    #[test]
+    fn the_owner_of_the_directory_does_not_stand_for_its_files() {
+        if !geteuid().is_root() {
+            return tepui_check::skip("needs root");
+        }
+        let volume = tempfile::tempdir().unwrap();
+        let paths = [volume.path(), &volume.path().join("rows")];
+        let owners = || paths.map(|path| path.metadata().unwrap().uid());
+        fs::write(paths[1], "").unwrap();
+        chown(paths[0], Some(FIRST), None).unwrap();
+        chown(paths[1], Some(7), None).unwrap();
+        numbering(true).make_plain(paths[0]).unwrap();
+        assert_eq!(owners(), [FIRST, 7]);
+        // The mark has come with an archive.
+        store(File::open(paths[0]).unwrap(), CONVERTED, "1").unwrap();
+        numbering(true).convert(paths[0]).unwrap();
+        assert_eq!(owners(), [FIRST, FIRST + 7]);
+        numbering(true).make_plain(paths[0]).unwrap();
+        assert_eq!(owners(), [0, 7]);
     }
 
     #[test]

@@ -79,11 +79,12 @@ fn change_contents(
             file => file?,
         };
         let found = fstat(&file)?;
-        if let Some((user, group)) = new_owner(&found) {
-            set_owner(&file, user, Some(group))?;
-        }
         if FileType::from_raw_mode(found.st_mode) == FileType::Directory {
             change_contents(file.as_fd(), new_owner, depth + 1)?;
+        }
+        // As for the top directory, the old owner shows that the contents are not finished.
+        if let Some((user, group)) = new_owner(&found) {
+            set_owner(&file, user, Some(group))?;
         }
     }
     Ok(())

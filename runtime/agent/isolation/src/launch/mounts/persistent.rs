@@ -228,7 +228,7 @@ pub(super) fn mark_seeded(volume: impl AsFd) -> Result<(), Errno> {
     store(volume, SEEDED, "1")
 }
 
-fn store(volume: impl AsFd, attribute: &str, value: &str) -> Result<(), Errno> {
+pub(super) fn store(volume: impl AsFd, attribute: &str, value: &str) -> Result<(), Errno> {
     match fsetxattr(volume, attribute, value.as_bytes(), XattrFlags::empty()) {
         // The file system has no attributes, or is full. The task must start anyway, and the owner
         // of the directory then stands for the last user.

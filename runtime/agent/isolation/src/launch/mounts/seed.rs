@@ -336,6 +336,23 @@ mod tests {
     }
 
     #[test]
+    fn of_two_containers_that_start_at_once_one_fills_the_volume() {
+        for _ in 0..10 {
+            let host = host(&["image/other/x", "image/other/y/z"]);
+            let [one, other] = std::thread::scope(|scope| {
+                let host = &host;
+                let starts = ["/data", "/other"]
+                    .map(|target| scope.spawn(move || start(host, target, Some("member"))));
+                starts.map(|started| started.join().unwrap())
+            });
+            assert!(
+                one == other && ["a b", "x y"].contains(&&*one),
+                "{one}, {other}"
+            );
+        }
+    }
+
+    #[test]
     fn the_start_after_a_crash_has_one_whole_copy() {
         let copying = host(&["staging/partial/half"]);
         assert_eq!(start(&copying, "/data", None), "a b");

@@ -1,12 +1,14 @@
 //! Gives the data of one volume to another, by renaming its directory.
 //!
 //! One `rename` moves the data, so the directories themselves show where it is after a crash. The
-//! ledger records that the order was given, and that the source may lack its directory.
+//! ledger records that the order was given. The emptied volume still counts as used, so no task
+//! starts on it, not even if the scheduler or this agent is replaced by release 0.3.0.
 
 use super::super::ledger::{Directory, Entry, Exchange, Ledger, key};
 use super::super::removal::disk_of;
 use super::super::{id_of, seeds};
 use super::{Directories, LedgerState, create};
+use crate::container::sandbox::create_passable;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -76,11 +78,15 @@ impl Directories {
         // A launch takes this lock before it uses a directory. So either `is_used` notices it, or
         // it finds the result.
         let ledger = &mut *self.ledger.lock();
-        let from = self.examine(&mut ledger.current, &pair.from);
-        let from = from.map_err(Failure::Missing)?;
         let to = self.examine(&mut ledger.current, &pair.to);
         let to = to.map_err(Failure::Missing)?;
+        let from = self.examine(&mut ledger.current, &pair.from);
         let record = self.record_of(&mut ledger.current, pair);
+        let may_have_moved = has_files(to) || (record.is_some() && to.is_some());
+        let from = match from {
+            Err(_) if may_have_moved && Directory::at(&pair.from)?.is_none() => None,
+            from => from.map_err(Failure::Missing)?,
+        };
         let is_revoked = record.as_ref().is_some_and(|record| record.is_revoked);
         let side = match record {
             None if order == Order::Give && has_files(to) => return Err(not_empty(&pair.to)),
@@ -106,14 +112,14 @@ impl Directories {
                     return Err(on_different_disks());
                 }
                 self.record(&mut ledger.current, pair, false)?;
-                self.rename(ledger, &pair.from, &pair.to)?;
+                self.give(ledger, pair)?;
                 Side::To
             }
             // A task has written to the emptied volume. A person must choose between the two.
             (Order::Revoke, Side::To) if has_files(from) => return Err(not_empty(&pair.from)),
             (Order::Revoke, Side::To) => {
                 self.record(&mut ledger.current, pair, true)?;
-                self.rename(ledger, &pair.to, &pair.from)?;
+                self.take_back(ledger, pair)?;
                 Side::From
             }
         };
@@ -156,7 +162,26 @@ impl Directories {
         Ok(())
     }
 
-    /// Replaces the empty directory `target` with `source`, which then counts as never used.
+    fn give(&self, ledger: &mut LedgerState, pair: &Pair) -> Result<(), Failure> {
+        // With a directory in the ledger, the new volume counts as missing whenever the disk is, on
+        // either side of the rename.
+        create(&pair.to)?;
+        let examined = self.examine(&mut ledger.current, &pair.to);
+        examined.map_err(Failure::Missing)?;
+        self.rename(ledger, &pair.from, &pair.to)
+    }
+
+    /// Afterwards the second volume counts as never used.
+    fn take_back(&self, ledger: &mut LedgerState, pair: &Pair) -> Result<(), Failure> {
+        pair.from.parent().map_or(Ok(()), create_passable)?;
+        let volumes = &mut ledger.current.volumes;
+        volumes.insert(key(&self.root, &pair.to), Entry::default());
+        let renamed = self.rename(ledger, &pair.to, &pair.from);
+        let examined = self.examine(&mut ledger.current, &pair.to);
+        renamed.and(examined.map(drop).map_err(Failure::Missing))
+    }
+
+    /// Stores the ledger, and then replaces the empty or absent directory `target` with `source`.
     fn rename(
         &self,
         ledger: &mut LedgerState,
@@ -166,28 +191,17 @@ impl Directories {
         seeds::complete(source)?;
         // Data is never mixed with the files of an image.
         seeds::unmark(target)?;
-        // With a directory in the ledger, the target counts as missing whenever the disk is, on
-        // either side of the rename.
-        create(target)?;
-        let examined = self.examine(&mut ledger.current, target);
-        examined.map_err(Failure::Missing)?;
-        let volumes = &mut ledger.current.volumes;
-        volumes.insert(key(&self.root, source), Entry::default());
-        let renamed = self.store_or_fail(ledger).and_then(|()| {
-            match fs::rename(source, target) {
-                // A volume that was never used has no directory.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-                result => result,
+        self.store_or_fail(ledger)?;
+        match fs::rename(source, target) {
+            // A volume that was never used has no directory.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {
+                return Err(on_different_disks());
             }
-        });
-        for volume_dir in [source, target] {
-            let examined = self.examine(&mut ledger.current, volume_dir);
-            examined.map_err(Failure::Missing)?;
+            renamed => renamed?,
         }
-        renamed.map_err(|error| match error.kind() {
-            io::ErrorKind::CrossesDevices => on_different_disks(),
-            _ => Failure::Io(error),
-        })
+        let examined = self.examine(&mut ledger.current, target);
+        examined.map(drop).map_err(Failure::Missing)
     }
 
     fn store_or_fail(&self, ledger: &mut LedgerState) -> io::Result<()> {

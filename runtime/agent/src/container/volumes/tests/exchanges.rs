@@ -116,3 +116,32 @@ fn a_used_volume_and_another_disk_are_refused() {
     assert_eq!(ordered(&bench, &pair, Order::Revoke), Ok(Side::From));
     assert!(pair.from.join("file").exists());
 }
+
+#[test]
+fn no_task_starts_on_an_emptied_volume_even_after_an_earlier_release() {
+    let mut bench = Bench::new();
+    let pair = with_spare(&mut bench, None);
+    ordered(&bench, &pair, Order::Give).unwrap();
+    assert!(bench.launch().unwrap_err().contains("to volume 'w'"));
+    // Release 0.3.0 ignores this field, and drops it.
+    let path = bench.root.path().join("meta/volumes");
+    let text = fs::read_to_string(&path).unwrap();
+    let mut ledger: serde_json::Value = text.parse().unwrap();
+    ledger.as_object_mut().unwrap().remove("exchanges").unwrap();
+    fs::write(&path, ledger.to_string()).unwrap();
+    assert!(bench.launch().unwrap_err().contains("is missing"));
+    assert_eq!(ordered(&bench, &pair, Order::Revoke), Ok(Side::From));
+    assert_eq!(bench.launch(), Ok(()));
+    assert!(pair.from.join("file").exists());
+}
+
+#[test]
+fn the_destroy_of_an_emptied_volume_waits_for_nothing() {
+    let mut bench = Bench::new();
+    let pair = with_spare(&mut bench, None);
+    ordered(&bench, &pair, Order::Give).unwrap();
+    destroy(&bench.restart(), &bench.volume);
+    let ledger = fs::read_to_string(bench.root.path().join("meta/volumes"));
+    assert!(!ledger.unwrap().contains("destroyed"));
+    assert!(pair.to.join("file").exists());
+}

@@ -47,6 +47,11 @@ fn every_format_and_order_of_tar_gives_the_same_files() {
         "tar -c --format=gnu .",
         "tar -c --format=pax .",
         "tar -cz .",
+        "tar -cz .; head -c 9000 /dev/zero",
+        "tar -c . | split -b 3000 --filter=gzip",
+        "tar -c --format=gnu --label=monday .",
+        r#"python3 -c 'import sys, tarfile
+with tarfile.open(fileobj=sys.stdout.buffer, mode="w|gz") as file: file.add(".")'"#,
         "tar -c -b 1 .",
         "tar -c . ./a/b/rows out",
         "find . -depth | tar -c --no-recursion -T -",
@@ -63,6 +68,42 @@ fn every_format_and_order_of_tar_gives_the_same_files() {
         );
         assert_eq!(listing(&copy), listing(source.path()), "{script}");
     }
+}
+
+#[test]
+fn the_files_of_git_and_sparse_ones_keep_their_contents() {
+    let source = tempfile::tempdir().unwrap();
+    let name = format!("{0}/{0}/rows", "x".repeat(90));
+    let script = format!(
+        "mkdir -p $(dirname {name}); truncate -s 1M {name}; echo row >> {name}; git init -q .
+        git add .; git -c user.name=a -c user.email=a@b commit -qm a"
+    );
+    made(source.path(), &script);
+    let rows = fs::read(source.path().join(&name)).unwrap();
+    for script in [
+        "git archive HEAD",
+        "git archive --format=tar.gz HEAD",
+        "tar -cS --format=pax --sparse-version=0.0 x*",
+        "tar -cS --format=pax --sparse-version=0.1 x*",
+        "tar -cS --format=pax --sparse-version=1.0 x*",
+    ] {
+        let root = tempfile::tempdir().unwrap();
+        let copy = root.path().join("copy");
+        let result = imported(&made(source.path(), script), &copy, Limit::Reserve(0));
+        assert_eq!(result, Ok(()), "{script}");
+        assert_eq!(fs::read_dir(&copy).unwrap().count(), 1, "{script}");
+        assert!(fs::read(copy.join(&name)).unwrap() == rows, "{script}");
+    }
+}
+
+#[test]
+fn a_slash_marks_a_directory() {
+    let mut header = pack::header(b"old/", EntryType::Regular, 0);
+    header.set_cksum();
+    let file = [header.as_bytes(), &[0; BLOCK][..]].concat();
+    let root = tempfile::tempdir().unwrap();
+    imported(&file, &root.path().join("v"), Limit::Reserve(0)).unwrap();
+    assert!(root.path().join("v/old").is_dir());
 }
 
 #[test]
