@@ -124,8 +124,13 @@ impl<'a, L: Replicated> Context<'a, L> {
             let is_cut = partitions.blocks(master, *node) || partitions.blocks(*node, master);
             world.node(master).is_up() && world.node(*node).is_up() && !is_cut
         };
-        let masters = world.masters().iter().copied().filter(is_reached).count();
-        if masters * 2 <= world.masters().len() || !self.group.nodes().iter().any(is_reached) {
+        let learned = world.observer.members.iter();
+        let mut members = Vec::from_iter(learned.filter_map(|id| world.master(*id)));
+        if members.is_empty() {
+            members = world.masters().to_vec();
+        }
+        let masters = members.iter().copied().filter(is_reached).count();
+        if masters * 2 <= members.len() || !self.group.nodes().iter().any(is_reached) {
             return BTreeMap::new();
         }
         let usable = |index: NodeIndex| match &world.node(index).machine {

@@ -12,3 +12,21 @@ fn drains_and_rebalances_continue_under_new_leaders() {
 fn removals_of_hosts_end_under_random_faults() {
     reach("hosts/removals", 4, &["procedure.succeeded"]);
 }
+
+#[test]
+fn an_operator_moves_restores_and_converts_named_volumes() {
+    let probes = [
+        "site.moved",
+        "site.restored",
+        "site.converted",
+        "site.job-mounted",
+        "site.volume-work-undisturbed",
+    ];
+    reach("operator/volumes", 4, &probes);
+}
+
+#[test]
+fn an_operator_drains_rebalances_and_removes_hosts() {
+    let probes = ["site.drained", "site.rebalanced", "site.master-removed"];
+    reach("operator/hosts", 4, &probes);
+}

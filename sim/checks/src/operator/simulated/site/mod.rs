@@ -384,7 +384,7 @@ impl Users for SiteOperator {
             keep_volumes: Duration::from_secs(if rng.chance(1, 6) { 0 } else { 30 }),
             limit_mib: rng.chance(1, 5).then_some(70),
             defaults: crate::draw_defaults(&rng),
-            aim_rate: [0, 2, 2, 5][rng.below(4) as usize],
+            aim_rate: [0, 2, 4, 8][rng.below(4) as usize],
             operator: Operator::of_site(rng.fork("orders"), settings.host_weight),
             rng,
             stage: Stage::Random,
@@ -571,9 +571,11 @@ impl Users for SiteOperator {
     fn missing(&self, cx: &Context<'_>) -> Option<String> {
         if !matches!(self.stage, Stage::Removing(_)) {
             let running = Vec::from_iter(self.running().map(|one| (&one.id, one.phase)));
+            let hosts = self.weather.hosts.keys();
+            let hosts = Vec::from_iter(hosts.filter(|one| !self.weather.is_steady(one, cx.now())));
+            let duties = &self.duties;
             return Some(format!(
-                "the operator waits for {running:?} and {:?}",
-                self.duties
+                "the operator waits for {running:?}, {duties:?} and the hosts {hosts:?}"
             ));
         }
         if let Some(task_id) = cx.processes().keys().next() {
