@@ -2,10 +2,12 @@
 //! `tepui rehearse`, which export simulated clusters.
 
 use crate::file::{self, FileError};
-use crate::{Export, Gap};
+use crate::{Export, Gap, Jobs};
 use serde_json::json;
 use tepui_core::wire;
+use tepui_jobs::{Job, JobName, Trigger};
 use tepui_schema::Tracer;
+use tepui_workload::{Container, ContainerKind, Mount};
 
 #[test]
 fn the_schema_only_grows() {
@@ -29,4 +31,19 @@ fn a_file_opens_or_says_why_not() {
     assert_eq!(of_version(1), Err(FileError::Described));
     assert_eq!(of_version(3), Err(FileError::Later(3)));
     assert_eq!(file::read(&json!([])), Err(FileError::NoCopy));
+}
+
+#[test]
+fn the_check_of_parents_accepts_jobs_with_named_volumes() {
+    let mut job = Job::new(JobName::new("dump").unwrap(), Trigger::Manual, "x");
+    job.container = Some(Container {
+        kind: ContainerKind::Mesos,
+        mounts: alloc::vec![Mount {
+            volume: "/shop/data".into(),
+            container_path: "/data".into(),
+            ..Mount::default()
+        }],
+        ..Container::default()
+    });
+    assert_eq!(Jobs::default().check_parents(&job, &[]), Ok(()));
 }

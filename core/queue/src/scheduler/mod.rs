@@ -13,6 +13,7 @@ mod line;
 mod outlook;
 mod pass;
 mod reads;
+mod refusals;
 mod requests;
 mod storage;
 mod strays;
@@ -32,6 +33,7 @@ use entry::Entry;
 use line::Line;
 use outlook::Need;
 use pass::Plan;
+use refusals::RefusedMount;
 use serde::{Deserialize, Serialize};
 use suspects::Suspects;
 use tepui_core::ids::{AgentId, TaskId};
@@ -95,6 +97,8 @@ pub struct Queue {
     secrets: SecretVersions,
     #[serde(default)]
     volumes: KnownVolumes,
+    #[serde(default)]
+    refusals: BTreeMap<SubmissionId, RefusedMount>,
     metrics: Metrics,
     /// The writes, calls and outputs of the current step.
     step: Step,
@@ -130,6 +134,7 @@ impl Queue {
             kills: Kills::default(),
             secrets: SecretVersions::default(),
             volumes: KnownVolumes::default(),
+            refusals: BTreeMap::new(),
             metrics: Metrics::default(),
             step: Step::default(),
         };
@@ -192,7 +197,8 @@ impl Queue {
             }
         }
         for id in changed {
-            // The master's verdict and any eviction were about the previous agent.
+            // The master's verdict and refusals, and any eviction, were about the previous agent.
+            self.refusals.remove(&id);
             self.line.set_verdict(id, None);
             if self.plan.head.as_ref().is_some_and(|head| head.id == id) {
                 self.drop_head(pool);
@@ -211,6 +217,7 @@ impl Queue {
             };
             self.on_overdue(key);
         }
+        self.end_due_delays();
         self.review(pool);
     }
 
@@ -247,6 +254,7 @@ impl Queue {
             self.attempts.deadline(),
             self.kills.deadline(),
             self.plan.deadline(),
+            self.next_end_of_delay(),
         ];
         deadlines.into_iter().flatten().min()
     }
@@ -363,6 +371,7 @@ impl Queue {
     fn index(&mut self, id: SubmissionId) {
         let entry = &self.table[&id];
         if entry.progress.finished.is_some() {
+            self.refusals.remove(&id);
             return self.line.remove(id);
         }
         if self.line.set(entry, self.may_start(entry), self.now) {
@@ -382,6 +391,7 @@ impl Queue {
                 .volumes
                 .locate(&entry.submission().volume_names())
                 .is_ok()
+            && self.why_refused(entry.id).is_none()
             && !self.is_user_full(&entry.submission().owner)
     }
 

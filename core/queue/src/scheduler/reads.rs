@@ -115,6 +115,9 @@ impl Queue {
         if let Err(why) = self.volumes.locate(&entry.submission().volume_names()) {
             return Some(Wait::Volume(why.to_string()));
         }
+        if let Some(why) = self.why_refused(id) {
+            return Some(Wait::Volume(why.into()));
+        }
         if entry.startable() == 0 {
             return Some(Wait::RunningMax(counts.running));
         }

@@ -98,6 +98,7 @@ impl Queue {
                 self.on_end(task, None);
             }
             Progress::Ended(end) => {
+                self.delay_if_refused(task.id, status);
                 let end = self.end_of(&status.task_id, end);
                 self.on_end(task, Some(end));
             }
@@ -174,6 +175,7 @@ impl Queue {
             return;
         }
         let now = self.now.wall;
+        self.refusals.remove(&task.id);
         self.edit(task.id, |entry, step| {
             entry.change(task.index, step, |member| member.started = Some(now));
         });

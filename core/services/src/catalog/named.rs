@@ -10,6 +10,11 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use tepui_core::model::AppMount;
+
+/// The most mounts in the directory of volumes. The one-off commands of further apps need the
+/// permission on their volumes.
+const PUBLISHED_MOUNTS_MAX: usize = 16_384;
 
 impl Catalog {
     /// The named volumes of the group `path` and of its subgroups.
@@ -26,6 +31,22 @@ impl Catalog {
     /// The apps whose latest definitions mount any volume.
     pub fn apps_with_mounts(&self) -> BTreeSet<&PathId> {
         self.mounted_by.values().flatten().collect()
+    }
+
+    /// What the latest definitions mount, for the directory of volumes.
+    pub fn app_mounts(&self) -> Vec<AppMount> {
+        let mut mounts = Vec::new();
+        for (name, apps) in &self.mounted_by {
+            for id in apps.iter().take(PUBLISHED_MOUNTS_MAX - mounts.len()) {
+                let access = self.apps[id].definition.app.access_to(name);
+                mounts.push(AppMount {
+                    app: id.to_string(),
+                    volume: name.clone(),
+                    read_only: access == Some(Access::Read),
+                });
+            }
+        }
+        mounts
     }
 
     pub(super) fn index_mounts(&mut self, app: &App) {
@@ -292,7 +313,8 @@ fn check_writers(name: &str, layout: &Layout<'_>, proposal: &Proposal) -> Result
     refuse(format!(
         "Both {} and {} would write to the volume {name}. Set `readOnly: true` in the mount of an \
          app that only reads. If the apps can write at the same time, set `concurrent: true` in \
-         the mounts of all writers.",
+         the mounts of all writers, and `upgradeStrategy.maximumOverCapacity: 0` in each one that \
+         must not run beside its own replacement, such as a database.",
         describe(writers[0]),
         describe(writers[1])
     ))

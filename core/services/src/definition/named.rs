@@ -3,7 +3,7 @@
 //! The catalog stores a named volume as an [`App`] with one persistent volume that never has a
 //! task. Its id is in a namespace of its own: the volume `/shop/data` is `/shop/versions/data`.
 
-use super::{App, BackupPolicy, PathError, PathId, UnreachableStrategy};
+use super::{App, BackupPolicy, PathError, PathId, Ratio, UnreachableStrategy};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
@@ -216,23 +216,30 @@ impl App {
         accesses.any(|access| access == Access::Exclusive)
     }
 
-    /// Whether tasks of both definitions must not run at the same time.
-    pub(crate) fn conflicts_with(&self, other: &App) -> bool {
-        self.mounts().iter().any(|mount| {
-            let theirs = other.access_to(&mount.volume);
-            theirs.is_some_and(|theirs| theirs.conflicts_with(Access::of(mount)))
-        })
+    /// Whether a task of this version must stop before one of the version `next` starts. That holds
+    /// for different volumes too: apps that exchange theirs would otherwise wait for each other.
+    pub(crate) fn must_stop_before(&self, next: &App) -> bool {
+        self.writes_named_volume()
+            && next.writes_named_volume()
+            && (self.is_only_writer() || next.is_only_writer())
     }
 
-    /// Whether a task of an app with mounts must stop before its replacement can start: it is
-    /// the only writer, or it has a fixed host port.
+    /// Whether a task that writes must have stopped before the app starts another in its place.
+    /// A database may share its volume with other apps, but never with its own replacement.
+    pub(crate) fn writes_without_overlap(&self) -> bool {
+        let allows_no_extra_task = self.upgrade.maximum_over_capacity == Ratio::ZERO;
+        self.is_only_writer() || (self.writes_named_volume() && allows_no_extra_task)
+    }
+
+    /// Whether a task of an app with mounts must stop before its replacement can start: because
+    /// it writes, or because it has a fixed host port.
     pub(crate) fn stops_first_for_mounts(&self) -> bool {
         if !self.has_mounts() {
             return false;
         }
         let requires_ports = self.require_ports && self.network == Network::Host;
         let is_fixed = |port: u16| requires_ports || port != 0;
-        self.is_only_writer() || Port::needed(&self.ports).into_iter().any(is_fixed)
+        self.writes_without_overlap() || Port::needed(&self.ports).into_iter().any(is_fixed)
     }
 
     /// Whether the app's tasks can run only where their data is: in its own or in named volumes.

@@ -90,7 +90,9 @@ impl Service {
             upgrade: UpgradeLimits::of(app, wanted),
             is_updating: is_restart,
             has_moves: !self.moves.is_empty(),
-            waits_for_ends: app.is_resident() || app.is_single_instance() || app.is_only_writer(),
+            waits_for_ends: app.is_resident()
+                || app.is_single_instance()
+                || app.writes_without_overlap(),
             hold: self.approval_hold(cx.now),
             ..Limits::default()
         };
@@ -102,6 +104,7 @@ impl Service {
             Step::Refill(_) if is_rolling && self.cannot_refill(app, cx.shared) => {
                 self.missing = self.canaries().saturating_sub(self.tasks.count(is_new));
             }
+            Step::Refill(_) if self.needs_new_writer(app) => self.missing = 1,
             Step::Refill(count) => {
                 self.missing = count;
                 self.is_refilling = true;

@@ -13,7 +13,9 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use tepui_core::ids::{AgentId, TaskId};
-use tepui_core::model::{MountReport, NamedVolume, TaskStatus, VolumeDirectory, VolumeUsers};
+use tepui_core::model::{
+    AppMount, MountReport, NamedVolume, TaskStatus, VolumeDirectory, VolumeUsers,
+};
 use tepui_core::procedure::ProcedureId;
 use tepui_core::resources::{Role, Scalar};
 use tepui_core::scheduler::replicated::Entries;
@@ -84,6 +86,8 @@ pub enum MountWait<'a> {
     UnknownTask,
     /// The master has not reported all tasks yet.
     Reconciliation,
+    /// The master may not have a record of every task that mounts this volume.
+    Unlisted(&'a str),
 }
 
 /// All maps with string keys are by the volumes' full names.
@@ -100,6 +104,7 @@ pub struct NamedVolumes {
     watchers: BTreeMap<String, BTreeSet<PathId>>,
     /// The apps and volumes that must converge because of such a change.
     pub woken: BTreeSet<PathId>,
+    app_mounts: Vec<AppMount>,
     /// As it is stored.
     directory: VolumeDirectory,
     is_directory_outdated: bool,
@@ -202,6 +207,12 @@ impl NamedVolumes {
         }
     }
 
+    /// Sets what the apps' latest definitions mount.
+    pub fn set_app_mounts(&mut self, mounts: Vec<AppMount>) {
+        self.is_directory_outdated |= mounts != self.app_mounts;
+        self.app_mounts = mounts;
+    }
+
     /// Stores the directory if it has changed. Launches of the same step are sent afterwards.
     pub fn publish(&mut self, writes: &mut Writes) {
         if !core::mem::take(&mut self.is_directory_outdated) {
@@ -229,6 +240,7 @@ impl NamedVolumes {
     pub fn current_directory(&self) -> VolumeDirectory {
         let mut directory = VolumeDirectory {
             revision: self.directory.revision,
+            app_mounts: self.app_mounts.clone(),
             ..VolumeDirectory::default()
         };
         for (name, status) in &self.statuses {
@@ -248,7 +260,12 @@ impl NamedVolumes {
         if self.report.is_none() || report.is_none() {
             self.wake_all_watchers();
         }
-        self.report = report.cloned();
+        let previous = core::mem::replace(&mut self.report, report.cloned());
+        for users in previous.iter().flat_map(|report| &report.volumes) {
+            if !users.is_complete && !self.has_unlisted_users(&users.name) {
+                self.wake_watchers(&users.name);
+            }
+        }
         let mut affected = Vec::new();
         for (name, status) in &self.statuses {
             let is_blank = status.site.as_ref().is_some_and(|site| site.is_blank);
@@ -262,6 +279,11 @@ impl NamedVolumes {
     /// The tasks of other frameworks that mount a volume, as last reported.
     pub fn foreign_users(&self, name: &str) -> Option<&VolumeUsers> {
         self.report.as_ref()?.users(name, 0)
+    }
+
+    /// Whether the master has reported that further tasks may mount the volume.
+    fn has_unlisted_users(&self, name: &str) -> bool {
+        self.foreign_users(name).is_some_and(|all| !all.is_complete)
     }
 
     /// Like [`Self::foreign_users`], but only if the volume is closed and the report was made
@@ -401,6 +423,11 @@ impl NamedVolumes {
         }
         if !is_reconciled {
             return Err(MountWait::Reconciliation);
+        }
+        // A teardown of this scheduler's framework reports its tasks as killed before they stop.
+        let mut names = app.mounts().iter().map(|mount| &mount.volume);
+        if let Some(name) = names.find(|name| self.has_unlisted_users(name)) {
+            return Err(MountWait::Unlisted(name));
         }
         let host = self.host_of(app).map(|agent| &agent.id);
         if self.unknown_tasks.values().any(|on| Some(on) == host) {

@@ -397,6 +397,7 @@ impl Service {
         if let Some(key) = &task.reservation {
             self.use_reservation(key, &task, &placement.resources, cx);
         }
+        self.record_writer(definition, cx);
         // A rolling update of an every-agent app may be waiting for this launch on the agent.
         self.remove_vacancy(&task.agent.id, cx);
         self.add_task(Arc::clone(&task), cx.now, cx.shared);

@@ -127,6 +127,8 @@ pub struct Service {
     data_hold: Option<DataHold>,
     numbers: identity::Numbers,
     mounting: mounts::Mounting,
+    /// The configuration of the last task that was launched with a writable named volume.
+    last_writer: Option<Version>,
 }
 
 impl Service {
@@ -160,6 +162,7 @@ impl Service {
             data_hold: None,
             numbers: identity::Numbers::default(),
             mounting: mounts::Mounting::default(),
+            last_writer: None,
         }
     }
 
@@ -194,7 +197,13 @@ impl Service {
                 unapproved.is_paused,
             )
         });
-        let versions = (active, unapproved, &self.unproven, &self.distrusted);
+        let versions = (
+            active,
+            unapproved,
+            &self.unproven,
+            &self.distrusted,
+            self.last_writer,
+        );
         let secrets = (&self.secrets, &self.secret_state);
         let scaling = (self.scaled, self.metrics.reporters());
         let delay = (self.delay.map(Delay::stored), self.crash_loop());

@@ -4,6 +4,7 @@
 //! was removed. So the records alone show whether the next writer may start.
 
 use super::directory::{Gate, MountWait};
+use super::held::is_new;
 use super::tasks::{Class, Condition};
 use super::{Context, Service, Shared};
 use crate::api::{KillCause, Task};
@@ -78,10 +79,42 @@ impl Service {
     /// run beside them or has lost its volumes.
     pub(super) fn cannot_refill(&self, app: &App, shared: &Shared) -> bool {
         self.fallback().is_some_and(|previous| {
-            previous.app.conflicts_with(app)
+            previous.app.must_stop_before(app)
                 || self.has_lost_own_volumes(&previous.app)
                 || shared.named.check_volumes(&previous.app).is_err()
         })
+    }
+
+    /// Records the launch of a task of `definition`.
+    pub(super) fn record_writer(&mut self, definition: &Definition, cx: &mut Context<'_>) {
+        let config = Some(definition.last_config_change_at);
+        if definition.app.writes_named_volume() && self.last_writer != config {
+            self.last_writer = config;
+            self.store(cx);
+        }
+    }
+
+    /// Whether the next task must run the unapproved version `app`, because such a version has
+    /// taken over the data. The previous version may be unable to read it, or would use older data.
+    pub(super) fn needs_new_writer(&self, app: &App) -> bool {
+        let Some(previous) = self.fallback() else {
+            return false;
+        };
+        let takes_over = app.is_only_writer()
+            || previous.app.must_stop_before(app)
+            || self.has_lost_own_volumes(&previous.app);
+        takes_over && self.last_writer > Some(previous.version) && self.tasks.count(is_new) == 0
+    }
+
+    /// Whether the app waits for an operation on its named volumes, or for the choice of their
+    /// data.
+    pub(super) fn awaits_named_data(&self, shared: &Shared) -> bool {
+        let mut mounts = self.active.iter().flat_map(|active| active.app.mounts());
+        self.held_by().is_some()
+            || mounts.any(|mount| {
+                let status = shared.named.statuses().get(&mount.volume);
+                status.is_some_and(|one| matches!(one.gate, Gate::Held(_) | Gate::Undecided))
+            })
     }
 
     pub(super) fn stop_if_held(&mut self, cx: &mut Context<'_>) {
@@ -97,7 +130,7 @@ impl Service {
     pub(super) fn stop_previous_writers(&mut self, app: &App, cx: &mut Context<'_>) {
         let outdated = self.tasks.members(|class| class.is_outdated);
         let writers = outdated.filter(|task| task.kill.is_none());
-        let writers = writers.filter(|task| task.definition.app.conflicts_with(app));
+        let writers = writers.filter(|task| task.definition.app.must_stop_before(app));
         let task_ids: Vec<TaskId> = writers.map(|task| task.id.clone()).collect();
         for task_id in task_ids.iter().take(*cx.budget) {
             self.kill(task_id, KillCause::Replaced, cx);
@@ -194,6 +227,11 @@ impl Service {
             MountWait::UnknownTask => {
                 "It waits until an unknown task has stopped, which may write to its volumes.".into()
             }
+            MountWait::Unlisted(name) => format!(
+                "It waits until {} has reported which tasks use the volume {name}. That agent must \
+                 be connected, and run release 0.4.0 or later.",
+                host(name)
+            ),
             MountWait::Reconciliation => {
                 "It waits for the master to report which tasks may write to its volumes.".into()
             }

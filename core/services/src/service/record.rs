@@ -51,6 +51,8 @@ struct ServiceRecord {
     volume_numbers: BTreeMap<Arc<str>, u32>,
     #[serde(default)]
     number_order: NumberOrder,
+    #[serde(default)]
+    last_writer: Option<Version>,
 }
 
 /// The stored form of a [`Task`].
@@ -243,6 +245,7 @@ impl Service {
             secret_state: self.secret_state.clone(),
             volume_numbers: self.numbers.of_volumes().clone(),
             number_order: self.numbers.order().clone(),
+            last_writer: self.last_writer,
         };
         writes.put(key(SERVICE, &self.id), wire::encode(&record));
     }
@@ -277,6 +280,7 @@ pub fn restore(
             .unapproved
             .and_then(|stored| stored.load(&id, archive));
         service.secret_state = record.secret_state;
+        service.last_writer = record.last_writer;
         service.numbers = Numbers::restore(record.volume_numbers, record.number_order);
         service.restore_delay(record.delay, now, shared);
         services.insert(id, service);

@@ -259,10 +259,12 @@ impl Service {
         let progress = self.progress();
         let wanted = self.wanted();
         let now = cx.now.mono;
+        let awaits_data = self.data_hold.is_some()
+            || !self.held_volumes.is_empty()
+            || self.awaits_named_data(cx.shared);
         let rollout = self.rollout_tracker.as_mut()?;
         // Reset the rollout's timers while the deployment is paused, tasks are being reconciled, or
         // the app waits for its data. Such a delay is not the new version's fault.
-        let awaits_data = self.data_hold.is_some() || !self.held_volumes.is_empty();
         if rollout.plan.is_paused || !cx.shared.is_reconciled || awaits_data {
             rollout.stalled_since = None;
             rollout.proven_since = None;

@@ -12,7 +12,7 @@ use crate::host_services::HostServices;
 use crate::http;
 use crate::node::agent::forward_reports;
 use crate::node::executor::{Resumed, resume_all};
-use crate::node::history::{AgentHistory, SharedHistory};
+use crate::node::history::{AgentHistory, SharedHistory, with_restored_mounts};
 use std::panic::resume_unwind;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -55,7 +55,7 @@ pub(super) async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Fa
     tracing::info!("Agent resources: {}", super::detect::text(&info.resources));
     let task_ports = super::host_services::task_ports(&info.resources);
     let recovered = Recovered {
-        writes: flags.recovery.without_refusal(writes),
+        writes: flags.recovery.without_refusal(with_restored_mounts(writes)),
         live_containers: Vec::new(),
         boot_id: proc_fs::boot_id().map_err(failed)?,
     };

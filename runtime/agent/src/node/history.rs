@@ -20,6 +20,7 @@ mod mounts;
 mod needs;
 
 pub use counts::Counts;
+pub use mounts::with_restored_mounts;
 
 /// How many completed frameworks are kept, as in Mesos.
 const COMPLETED_FRAMEWORKS_MAX: usize = 50;

@@ -126,6 +126,25 @@ fn a_launch_that_the_master_refuses_uses_no_retry() {
 }
 
 #[test]
+fn the_queue_waits_longer_after_each_refusal() {
+    let mut bench = with_waiting_work(true);
+    for delay in [1, 2, 4] {
+        let task_id = assert_starts_on(&mut bench, 1);
+        let status = Arc::new(TaskStatus {
+            source: Source::Master,
+            reason: Some(Reason::ResourcesUnknown),
+            message: "its agent does not have it".into(),
+            ..bench.task_status(&task_id, TaskState::Dropped)
+        });
+        bench.event(&Event::Update { status });
+        bench.wait(delay - 1);
+        assert_eq!(bench.offer_agents(&AGENTS), []);
+        assert_eq!(why(&bench, true), "its agent does not have it");
+        bench.wait(1);
+    }
+}
+
+#[test]
 fn a_new_leader_waits_for_the_directory() {
     for is_queued in [false, true] {
         let mut bench = with_waiting_work(is_queued);

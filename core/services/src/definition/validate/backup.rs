@@ -12,7 +12,11 @@ impl Rules<'_> {
         let Some(policy) = &app.backup else {
             return;
         };
-        let message = "needs a persistent volume, which is what it copies";
+        let message = if app.has_mounts() {
+            "does not copy named volumes: set `backup` on each volume in its group instead"
+        } else {
+            "needs a persistent volume, which is what it copies"
+        };
         self.require(app.is_resident(), "/backup", message);
         self.require(app.pod.is_none(), "/backup", "is not supported for pods");
         let is_period = (SECOND..=DAY * 366).contains(&policy.every);

@@ -8,7 +8,7 @@ use crate::definition::{App, GUARD_ALIAS, UnreachableStrategy};
 use alloc::format;
 use alloc::vec::Vec;
 use tepui_core::wire;
-use tepui_workload::Operator;
+use tepui_workload::{Operator, Port};
 
 const PATH: &str = "/container/volumes";
 
@@ -70,7 +70,7 @@ impl Rules<'_> {
             !app.is_resident(),
             PATH,
             "An app cannot have both persistent volumes of its own and named volumes: make all of \
-             them named volumes.",
+             them named volumes. `tepui volumes convert` does that for existing data.",
         );
         self.require(
             !app.every_agent,
@@ -100,6 +100,12 @@ impl Rules<'_> {
             "must be 0 or 1, because the app writes to a named volume. If several instances can \
              write to it at once, set `concurrent: true` in the mount. If they only read, set \
              `readOnly: true`.",
+        );
+        self.require(
+            instances <= 1 || Port::needed(&app.ports).iter().all(|port| *port == 0),
+            "/instances",
+            "must be 0 or 1, because the app has a fixed host port, and all instances run on the \
+             host of its named volumes. To run several, use `publish` instead of that port.",
         );
         for (index, constraint) in app.constraints.iter().enumerate() {
             let most = match constraint.operator {

@@ -8,11 +8,42 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use tepui_core::model::NAMED_VOLUMES_MAX;
-use tepui_workload::Census;
+use tepui_workload::{Census, Condition};
 
 fn refuse(message: String) -> Result<(), Error> {
     Err(Error::invalid("/volumes", message))
+}
+
+/// Refuses a set without a host if one constraint requires a value that another one rules out.
+fn check_common_host(set: &Connected<'_>) -> Result<(), Error> {
+    let all = set.apps.values().flat_map(|one| &one.app.constraints);
+    let mut conditions = Vec::new();
+    let mut required = BTreeMap::new();
+    for constraint in BTreeSet::from_iter(all) {
+        let Ok(condition) = Condition::of(constraint) else {
+            continue;
+        };
+        if let Condition::Equals(text, number) = &condition {
+            let values = (constraint, Arc::clone(text), number.clone());
+            required.entry(&constraint.field).or_insert(values);
+        }
+        conditions.push((constraint, condition));
+    }
+    for (constraint, condition) in &conditions {
+        let Some((other, text, number)) = required.get(&constraint.field) else {
+            continue;
+        };
+        let mut values = number.iter().chain([text]);
+        if !values.any(|value| condition.accepts(Some(value))) {
+            return refuse(format!(
+                "Apps with common volumes run on one host, but none can satisfy both {other} and \
+                 {constraint}. Change these constraints, or give the apps separate volumes."
+            ));
+        }
+    }
+    Ok(())
 }
 
 impl Services {
@@ -64,7 +95,7 @@ impl Services {
         let names = set.volumes.iter();
         let mut sites = names.filter_map(|name| Some((name, named.site(name)?)));
         let Some((name, site)) = sites.next() else {
-            return Ok(());
+            return check_common_host(set);
         };
         let host = &site.agent.hostname;
         if let Some((other, away)) = sites.find(|(_, one)| one.agent.id != site.agent.id) {

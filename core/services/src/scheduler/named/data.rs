@@ -194,8 +194,11 @@ impl Services {
                 survey.empty.insert(volume.id.clone(), Paths::new());
             }
         }
-        // The mounts that the change removes without putting another volume at their path.
+        // The mounts that the change removes without putting another volume at their path, each
+        // with whether its app continues without that volume.
         let mut dropped = Vec::new();
+        // The volumes that get a new mount, each with whether any of those can write.
+        let mut gained: BTreeMap<&str, bool> = BTreeMap::new();
         for app in &proposal.apps {
             let before = mounts_of(app.before.as_ref());
             let after = mounts_of(app.after.as_ref());
@@ -206,6 +209,7 @@ impl Services {
                 })
             };
             for mount in after.iter().filter(|mount| !has(before, mount)) {
+                *gained.entry(&mount.volume).or_default() |= !mount.read_only;
                 if let Some(id) = PathId::of_volume_name(&mount.volume)
                     && self.is_empty_volume(&id)
                 {
@@ -219,20 +223,27 @@ impl Services {
                     .find(|one| one.container_path == mount.container_path);
                 match successor {
                     Some(successor) => self.survey_switch(mount, successor, survey),
-                    None => dropped.push(mount),
+                    None => {
+                        let is_mounted = after.iter().any(|one| one.volume == mount.volume);
+                        dropped.push((mount, app.after.is_some() && !is_mounted));
+                    }
                 }
             }
         }
         let layout = Layout::new(&self.catalog, &proposal.apps);
         let empty_paths: Paths = survey.empty.values().flatten().cloned().collect();
-        for mount in dropped {
+        for (mount, continues_without) in dropped {
             let Some(id) = PathId::of_volume_name(&mount.volume) else {
                 continue;
             };
-            // The volume loses its last app, and a renamed app may have the same path.
-            let is_replaced = empty_paths.contains(&mount.container_path)
-                && layout.apps_of(&mount.volume).is_empty();
-            if is_replaced || survey.left.contains_key(&id) {
+            // A removed app may continue under another name, on this volume or on an empty one.
+            let has_successor = gained
+                .get(&*mount.volume)
+                .is_some_and(|writes| *writes || mount.read_only);
+            let may_be_replaced = empty_paths.contains(&mount.container_path)
+                || (!survey.empty.is_empty() && layout.apps_of(&mount.volume).is_empty());
+            let is_replaced = may_be_replaced && !has_successor;
+            if continues_without || is_replaced || survey.left.contains_key(&id) {
                 let paths = Paths::from([mount.container_path.clone()]);
                 self.leave(&id, paths, DataFate::StaysDefined, survey);
             }
@@ -275,13 +286,22 @@ impl DataChanges {
         };
         let from = left.owner.shown();
         let to = owner.shown();
-        let remedy = if owner.is_named_volume() {
-            format!("add {to} in a change of its own, and run `tepui volumes convert {from} {to}`")
+        let remedy = if owner.is_named_volume() && left.owner.is_named_volume() {
+            format!("first run `tepui volumes rename {from} {to}`")
+        } else if owner.is_named_volume() {
+            format!("first run `tepui volumes convert {from} --name {to}`")
         } else if left.owner.is_named_volume() {
             format!("mount {from} instead")
         } else {
+            let group = left.owner.ancestors().find(|group| {
+                let rest = to.strip_prefix(*group);
+                rest.is_some_and(|rest| rest.starts_with('/'))
+            });
+            let group = group.unwrap_or_default().trim_end_matches('/');
+            let app = left.owner.parts().next_back().unwrap_or_default();
             format!(
-                "keep the id {from}, or first make it a named volume with `tepui volumes convert`"
+                "keep the id {from}, or first run `tepui volumes convert {from} --name \
+                 {group}/{app}-data` and mount that volume in {to}"
             )
         };
         Some(format!(

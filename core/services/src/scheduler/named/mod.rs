@@ -40,6 +40,7 @@ impl Services {
     /// Completes a scheduler that was restored from `entries`.
     pub(super) fn restore_named(&mut self, now: Now, entries: &Entries) -> Result<(), DecodeError> {
         self.shared.named.restore(entries)?;
+        self.shared.named.set_app_mounts(self.catalog.app_mounts());
         let mut ids = self.volumes.kept_named_volumes();
         let defined = self.catalog.volumes(&PathId::root());
         ids.extend(defined.map(|definition| definition.app.id.clone()));
@@ -96,6 +97,9 @@ impl Services {
             if volume.before.is_none() && !matches!(change, Change::Attach { .. }) {
                 self.tell_volumes(ToVolumes::Defined(&volume.id), turn);
             }
+        }
+        if proposal.concerns_named_volumes() {
+            self.shared.named.set_app_mounts(self.catalog.app_mounts());
         }
         // A change of its apps may let a set fit an agent whose offer was declined.
         if !proposal.volumes.is_empty() || !self.shared.named.unplaced.is_empty() {
@@ -305,7 +309,8 @@ impl Services {
                 return Err(format!("the status of {id} is outdated"));
             }
         }
-        if named.current_directory() != *named.directory() {
+        let stored = named.directory();
+        if named.current_directory() != *stored || self.catalog.app_mounts() != stored.app_mounts {
             return Err("the stored directory is outdated".into());
         }
         Ok(())

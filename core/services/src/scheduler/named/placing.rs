@@ -3,6 +3,8 @@
 //! The choice is final until a user moves the set, so the agent must suit all apps of the set, and
 //! have capacity for all their instances besides those that other sets have yet to start there.
 
+mod outlook;
+
 use super::{Services, Turn};
 use crate::catalog::Layout;
 use crate::definition::{Definition, PathId};
@@ -151,12 +153,8 @@ impl Services {
         None
     }
 
-    /// Requests the named volumes that have no agent yet, as far as the offers allow.
-    pub(in crate::scheduler) fn place_named_volumes(&mut self, turn: &mut Turn<'_>) {
-        let mut unplaced: BTreeSet<PathId> = self.shared.named.unplaced.keys().cloned().collect();
-        if unplaced.is_empty() {
-            return;
-        }
+    /// The apps whose volumes have an agent, each with that agent.
+    fn apps_with_hosts(&self) -> Vec<(Arc<Definition>, AgentId)> {
         let mut bound = Vec::new();
         for id in self.catalog.apps_with_mounts() {
             if let Some(definition) = self.catalog.app(id)
@@ -165,8 +163,17 @@ impl Services {
                 bound.push((Arc::clone(definition), host.id.clone()));
             }
         }
+        bound
+    }
+
+    /// Requests the named volumes that have no agent yet, as far as the offers allow.
+    pub(in crate::scheduler) fn place_named_volumes(&mut self, turn: &mut Turn<'_>) {
+        let mut unplaced: BTreeSet<PathId> = self.shared.named.unplaced.keys().cloned().collect();
+        if unplaced.is_empty() {
+            return;
+        }
         let mut set_aside = Vec::new();
-        for (definition, host) in &bound {
+        for (definition, host) in &self.apps_with_hosts() {
             set_aside.extend(self.set_capacity_aside(definition, host));
         }
         while let Some(first) = unplaced.pop_first() {
@@ -236,6 +243,16 @@ impl Services {
             "The volume needs one host that suits all its apps, and has capacity for all their \
              instances."
         };
-        Some(format!("{what} {}", explanation.sentence))
+        let mut text = format!("{what} {}", explanation.sentence);
+        let mut others = self.apps_with_hosts().into_iter();
+        if !new.apps.is_empty()
+            && others.any(|(app, host)| self.instances_to_start(&app, Some(&host)) > 0)
+        {
+            text += " Some capacity is set aside for other apps, whose instances have yet to start \
+                     beside their volumes.";
+        }
+        text += " A new volume only uses free capacity: it preempts no task, and reclaims no kept \
+                 volume.";
+        Some(text)
     }
 }

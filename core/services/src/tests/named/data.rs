@@ -123,7 +123,7 @@ fn renaming_a_volume_needs_an_order() {
     let mut cluster = Cluster::with_db();
     let (old, new) = (volume_id("/shop/data"), volume_id("/shop/files"));
     let renamed = || shop(&["files"], &[writer("/shop/db", "files")]);
-    cluster.refuses(renamed(), "`tepui volumes convert /shop/data /shop/files`");
+    cluster.refuses(renamed(), "`tepui volumes rename /shop/data /shop/files`");
     let other = [old.clone()];
     assert!(cluster.start_empty(renamed(), &other, false).is_err());
 
@@ -165,7 +165,7 @@ fn a_path_gets_an_empty_volume_only_with_an_order() {
     root.groups = Some(vec![update("/store", &[volume("data", None)], &[])]);
     cluster.refuses(
         Change::Group { group: root, mode },
-        "convert /shop/data /store/data",
+        "rename /shop/data /store/data",
     );
 
     cluster.jobs.insert("/shop/files", 1);
@@ -225,4 +225,33 @@ fn renaming_an_app_with_its_own_volume_is_only_warned_about() {
 
     let undone = cluster.deploy(Change::Rollback(changed.deployment.id.clone()));
     assert_eq!(undone.data, DataChanges::default());
+}
+
+#[test]
+fn an_app_that_loses_its_mount_leaves_the_volume_behind() {
+    let mut cluster = Cluster::new();
+    let dump = mounting("/shop/dump", 1, &[("data", Access::Read)]);
+    cluster.deploy(shop(&["data"], &[writer("/shop/db", "data"), dump.clone()]));
+    let elsewhere = |id, volume| {
+        let mut app = writer(id, volume);
+        app.container.as_mut().unwrap().mounts[0].container_path = "/other".into();
+        app
+    };
+    let both = |apps: &[App]| shop(&["data", "files"], apps);
+    let words = "leaves the volume /shop/data behind";
+    // Neither another app on the old volume nor another path hides that the data is left behind.
+    cluster.refuses(both(&[writer("/shop/pg", "files"), dump.clone()]), words);
+    cluster.refuses(both(&[elsewhere("/shop/db", "files"), dump.clone()]), words);
+    cluster.refuses(both(&[elsewhere("/shop/pg", "files")]), words);
+    cluster.refuses(put(&resident("/shop/db", 1)), words);
+
+    let preview = |cluster: &mut Cluster, change| {
+        owners(&cluster.start_empty(change, &[], true).unwrap().data).0
+    };
+    assert_eq!(
+        preview(&mut cluster, put(&app("/shop/db", 1))),
+        ["/shop/data"]
+    );
+    let renamed = both(&[elsewhere("/shop/pg", "data"), writer("/shop/new", "files")]);
+    assert!(preview(&mut cluster, renamed).is_empty());
 }

@@ -48,7 +48,14 @@ fn what_cannot_work_is_refused_with_its_remedy() {
     let mut both = reader(1);
     let own = resident("/own", 1).container.unwrap().volumes;
     both.container.as_mut().unwrap().volumes = own;
+    let mut fixed_port = reader(2);
+    fixed_port.network = tepui_workload::Network::Bridge;
+    fixed_port.ports[0].host_port = Some(8080);
+    let mut backed_up = reader(1);
+    backed_up.backup = Some(BackupPolicy::every(DAY));
     let apps = [
+        (fixed_port, "has a fixed host port"),
+        (backed_up, "set `backup` on each volume"),
         (
             App {
                 instances: 2,
@@ -196,6 +203,20 @@ fn defining_and_mounting_need_permissions() {
     assert_eq!(affected(command), ["volume /shop/data", "app /shop/db 1"]);
     let settings = reader.settings_of_0_4(tepui_workload::Defaults::V0_3);
     assert_eq!(settings, ["named volumes"]);
+}
+
+#[test]
+fn the_directory_says_what_each_app_mounts() {
+    let mut cluster = Cluster::with_db();
+    let mounts = |cluster: &Cluster| {
+        let all = directory(&cluster.host.bench).app_mounts.into_iter();
+        Vec::from_iter(all.map(|one| format!("{} {} {}", one.app, one.volume, one.read_only)))
+    };
+    assert_eq!(mounts(&cluster), ["/shop/db /shop/data false"]);
+    cluster.submit(put(&mounting("/shop/web", 1, &[("data", Access::Read)])));
+    cluster.submit(Change::DeleteApp(path("/shop/db")));
+    cluster.fail_over();
+    assert_eq!(mounts(&cluster), ["/shop/web /shop/data true"]);
 }
 
 /// Plays agents without backups until the scheduler starts a copy, and fails that.

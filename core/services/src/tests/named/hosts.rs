@@ -199,3 +199,43 @@ fn apps_do_not_return_to_an_older_volume_after_a_rescue() {
         assert_eq!(cluster.key_in_use("/shop/db"), newest);
     }
 }
+
+#[test]
+fn a_new_set_whose_constraints_need_two_hosts_is_refused() {
+    let mut cluster = Cluster::new();
+    let with_reader = |parts: &[&str]| {
+        let mut web = mounting("/shop/web", 1, &[("data", Access::Read)]);
+        web.constraints = constraint(parts);
+        shop(&["data"], &[on("host", writer("/shop/db", "data")), web])
+    };
+    let words = "none can satisfy both";
+    cluster.refuses(with_reader(&["hostname", "IS", "other"]), words);
+    cluster.refuses(with_reader(&["hostname", "UNLIKE", "ho.*"]), words);
+    cluster.deploy(with_reader(&["hostname", "LIKE", "ho.*"]));
+}
+
+#[test]
+fn a_new_set_says_that_other_apps_have_the_free_capacity() {
+    let mut cluster = Cluster::new();
+    let big = |id, volume| with_mem(600, writer(id, volume));
+    let mut later = big("/shop/x", "a");
+    later.dependencies = vec![path("/shop/y")];
+    cluster.submit(shop(&["a", "b"], &[later, big("/shop/y", "b")]));
+    cluster.run(4);
+    cluster.says("/shop/y", "Some capacity is set aside for other apps");
+    cluster.says("/shop/y", "reclaims no kept volume");
+}
+
+#[test]
+fn a_deployment_does_not_fail_while_its_data_is_undecided() {
+    let mut cluster = Cluster::with_db();
+    let bench = &mut cluster.host.bench;
+    let now = wire::encode(&bench.now.wall);
+    bench.entries.insert(RESCUED.into(), now.into());
+    cluster.fail_over();
+    let mut db = with_cmd(&writer("/shop/db", "data"), "two");
+    db.rollout.deadline = Some(5 * SECOND);
+    cluster.submit(put(&db));
+    cluster.run(10);
+    assert_eq!(cluster.services().deployments().len(), 1);
+}

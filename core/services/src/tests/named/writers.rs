@@ -174,3 +174,86 @@ fn a_handover_against_the_order_of_deployment_is_refused() {
     db.dependencies.clear();
     cluster.deploy(shop(&["data"], &[db, next]));
 }
+
+#[test]
+fn an_unapproved_version_keeps_the_data_that_it_has_written() {
+    for (has_canary_run, expected) in [(true, "two"), (false, "one")] {
+        let mut cluster = Cluster::with_db();
+        let mut db = with_cmd(&writer("/shop/db", "data"), "two");
+        db.rollout.canaries = 1;
+        let id = cluster.submit(put(&db)).deployment.id.clone();
+        if has_canary_run {
+            cluster.run(4);
+        }
+        for request in [
+            Request::Control(id.clone(), Control::Pause),
+            Request::Cancel(id),
+        ] {
+            cluster.host.bench.request(request).unwrap();
+            let task = cluster.task("/shop/db");
+            cluster.host.bench.report(&task, TaskState::Killed);
+            cluster.host.end_all_tasks();
+            cluster.fail_over();
+            cluster.run(4);
+            assert_eq!(commands(&cluster, "/shop/db"), [expected]);
+        }
+    }
+}
+
+#[test]
+fn a_concurrent_writer_without_extra_capacity_stops_first() {
+    let mut cluster = Cluster::new();
+    let mut db = mounting("/shop/db", 1, &[("data", Access::Concurrent)]);
+    db.upgrade = UpgradeStrategy::RESIDENT;
+    let dump = mounting("/shop/dump", 1, &[("data", Access::Concurrent)]);
+    cluster.deploy(shop(&["data"], &[db.clone(), dump]));
+    cluster.submit(put(&with_cmd(&db, "two")));
+    assert_eq!(run_without_kills(&mut cluster), 0);
+    cluster.run(4);
+    assert_eq!(commands(&cluster, "/shop/db"), ["two"]);
+
+    let kill = Request::Kill {
+        tasks: Selection::Tasks(vec![cluster.task("/shop/db")]),
+        wipe: false,
+    };
+    cluster.host.bench.request(kill).unwrap();
+    assert_eq!(run_without_kills(&mut cluster), 0);
+}
+
+#[test]
+fn writers_can_opt_out_while_they_exchange_their_volumes() {
+    let mut cluster = Cluster::new();
+    let apps = [writer("/shop/x", "a"), writer("/shop/y", "b")];
+    cluster.deploy(shop(&["a", "b"], &apps));
+    let shared = |id, volume| mounting(id, 1, &[(volume, Access::Concurrent)]);
+    let apps = [shared("/shop/x", "b"), shared("/shop/y", "a")];
+    cluster.deploy(shop(&["a", "b"], &apps));
+}
+
+#[test]
+fn a_writer_waits_while_the_tasks_of_a_teardown_may_still_run() {
+    let mut cluster = Cluster::with_db();
+    let report = MountReport {
+        revision: directory(&cluster.host.bench).revision,
+        volumes: vec![VolumeUsers {
+            name: "/shop/data".into(),
+            is_complete: false,
+            count: 0,
+            writers: 0,
+            tasks: Vec::new(),
+        }],
+    };
+    let directives = Directives {
+        mounts: Some(Arc::new(report)),
+        ..Directives::default()
+    };
+    let task = cluster.task("/shop/db");
+    let bench = &mut cluster.host.bench;
+    bench.step(|services, now, step| services.on_directives(now, &directives, step));
+    bench.report(&task, TaskState::Killed);
+    cluster.host.run(3);
+    assert_eq!(cluster.host.bench.launched.len(), 1);
+    cluster.says("/shop/db", "until host has reported which tasks use");
+    cluster.run(2);
+    assert_eq!(cluster.host.ready("/shop/db"), 1);
+}

@@ -79,6 +79,27 @@ fn running() -> Vec<Write> {
 }
 
 #[test]
+fn only_a_running_task_gets_back_the_mounts_that_an_earlier_release_has_dropped() {
+    let text = r#"{"name":"t","task_id":{"value":"t"},"agent_id":{"value":"a"},"command":{},
+        "container":{"type":"MESOS","named_volumes":
+        [{"name":"/shop/data","role":"web","persistence_id":"v","container_path":"/data"}]}}"#;
+    let message = tepui_mesos::json::decode(text.as_bytes()).unwrap();
+    let whole = tepui_mesos::convert::task::to_core(&message, &framework_id()).unwrap();
+    let mut writes = running();
+    let Write::TaskLaunched { task, .. } = &mut writes[1] else {
+        panic!("the journal has a launch");
+    };
+    Arc::make_mut(task).verbatim = whole.verbatim.clone();
+    let restored = |writes: &[Write]| {
+        let checkpoint = Checkpoint::replay(&with_restored_mounts(writes.to_vec()));
+        let task = checkpoint.task(&framework_id(), &whole.task_id).unwrap();
+        task.launched.as_ref().unwrap().info.mounts.clone()
+    };
+    assert_eq!(restored(&writes), whole.mounts);
+    assert_eq!(restored(&writes[..2]), []);
+}
+
+#[test]
 fn a_retired_agent_leaves_no_containers() {
     let launched = running();
     assert_eq!(AgentHistory::replay(&launched).containers.len(), 1);
