@@ -2,6 +2,9 @@
 //! them from [`crate::Services::placement`], and never derive them from a definition.
 
 pub mod step;
+mod volumes;
+
+pub use volumes::VolumeDemand;
 
 use crate::Config;
 use crate::api::Task;

@@ -35,8 +35,7 @@ const TEXT_CHARS_MAX: usize = 1000;
 /// The maximum length of a [`ProcedureId`].
 const ID_BYTES_MAX: usize = 64;
 
-/// Identifies a procedure. The client that requests the start chooses it, so that a repeated request
-/// starts nothing new.
+/// Identifies a procedure. The client chooses it, so that a repeated request starts nothing new.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ProcedureId(Arc<str>);
 
@@ -124,7 +123,7 @@ pub enum Phase {
     Uploading,
     /// The apps start on their new volumes.
     Starting,
-    /// The procedure has failed or was cancelled, and takes back what it has done.
+    /// The procedure has failed or was cancelled, and reverts what it has done.
     Undoing,
 }
 

@@ -174,7 +174,7 @@ impl ProcedureChecker {
     /// # Errors
     /// If it removes the master of a host, and too few of the other masters run.
     pub fn on_proposal(&mut self, at: SimTime, next: &Membership) -> Result<(), Broken> {
-        // A later leader may have to propose the same membership again, whoever runs then.
+        // A later leader may have to propose the same membership again, even if other masters run.
         if next.epoch() <= self.proposed_epoch {
             return Ok(());
         }

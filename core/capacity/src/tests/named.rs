@@ -86,7 +86,8 @@ fn apps_and_jobs_do_not_survive_the_loss_of_their_volume() {
     let mut job = Job::new(JobName::new("dump").expect("valid"), Trigger::Manual, "x");
     job.container = with_mount(app("/x", 1, 1.0), "/shop/data", Access::Read).container;
     let mut cron = export.frameworks[0].clone();
-    cron.info.id = Some(FrameworkId::new("cron").expect("valid"));
+    let id = FrameworkId::new("cron").expect("valid");
+    alloc::sync::Arc::make_mut(&mut cron.info).id = Some(id);
     cron.tasks.clear();
     cron.scheduler = Some(Scheduler::Jobs(Jobs {
         definitions: Vec::from([tepui_export::without_program(&job)]),

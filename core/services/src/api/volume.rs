@@ -180,6 +180,8 @@ pub struct DataWarning {
     pub is_critical: bool,
     /// Whether the problem is that backups are not made.
     pub is_about_backups: bool,
+    /// Whether nothing is wrong: a replaced volume only waits for a decision, as after a restore.
+    pub is_note: bool,
     /// When the problem with the app's data started.
     pub since: Wall,
     /// A description for users, with the host, the time, and the commands that help.

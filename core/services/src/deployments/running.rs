@@ -89,10 +89,12 @@ impl Record {
     }
 }
 
-/// Decodes a stored deployment, and returns the ids of its apps.
+/// Decodes a stored deployment, and returns the ids of its apps and named volumes.
 pub fn apps_of_record(bytes: &[u8]) -> Result<Vec<PathId>, DecodeError> {
     let record: Record = wire::decode(bytes)?;
-    Ok(record.apps.into_iter().map(|(id, ..)| id).collect())
+    let volumes = record.volumes_before.into_iter().map(|(id, _)| id);
+    let apps = record.apps.into_iter().map(|(id, ..)| id);
+    Ok(apps.chain(volumes).collect())
 }
 
 #[cfg(test)]

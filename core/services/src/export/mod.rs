@@ -264,3 +264,9 @@ pub fn forget_missing_volumes(entries: &mut Entries) {
 pub fn app_of_entry(key: &str) -> Option<PathId> {
     PathId::parse(key.strip_prefix(keys::APP)?).ok()
 }
+
+/// Whether the entries have the record of any procedure, running or ended.
+#[must_use]
+pub fn has_procedures(entries: &Entries) -> bool {
+    keys::with_prefix(entries, keys::PROCEDURE).next().is_some()
+}

@@ -92,7 +92,7 @@ impl Procedures {
 
     /// Checks that an app or a set has at most one procedure, that exactly what the records name is
     /// held, and that each task on a held volume is being killed.
-    pub fn check(&self, view: View<'_>) -> Result<(), String> {
+    pub(crate) fn check(&self, view: View<'_>) -> Result<(), String> {
         let mut active = Vec::from_iter(self.running.iter().map(|one| &one.record));
         active.retain(|record| record.common.is_running());
         for (index, record) in active.iter().enumerate() {

@@ -65,18 +65,7 @@ impl Services {
             .hints
             .extend(about_routes.into_iter().map(Hint::from));
         if !dry_run {
-            let moved = match change {
-                Change::Attach { volumes, replace } if force => {
-                    let apps = self.apps_for_volumes();
-                    self.volumes.source_of_client_move(volumes, replace, apps)
-                }
-                _ => None,
-            };
             self.commit(change, &proposal, &changed.deployment, rollout_state, turn);
-            if let Some(key) = moved {
-                // A move must not fail `tepui check`. This may be a restore, so nothing expires.
-                self.with_volumes(turn, |machine, turn| machine.note_client_move(&key, turn));
-            }
         }
         Ok(changed)
     }

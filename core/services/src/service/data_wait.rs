@@ -112,6 +112,7 @@ impl Service {
                 app: self.id.clone(),
                 is_critical: self.missing > 0 && matches!(hold, DataHold::Disputed { .. }),
                 is_about_backups: false,
+                is_note: false,
                 since,
                 text,
             });
@@ -127,6 +128,7 @@ impl Service {
                 app: self.id.clone(),
                 is_critical: true,
                 is_about_backups: false,
+                is_note: false,
                 since: absence.since,
                 text: Self::explain_absence(&agent, absence, &advice),
             })

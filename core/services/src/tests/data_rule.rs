@@ -134,20 +134,16 @@ fn a_volume_that_may_have_newer_data_waits_for_a_decision() {
 }
 
 #[test]
-fn a_move_by_a_client_leaves_its_source_without_a_warning_or_an_expiry() {
-    for (instances, expected) in [(0, 0), (1, 1)] {
-        let mut host = Host::with(&db());
-        let other = host.add("other");
-        host.change(scaled(instances));
-        host.restore("/db", &other);
-        host.bench.fail_over();
-        host.bench.wait(10 * DAY);
-        host.run(3);
-        assert_eq!(
-            (warnings(&host).len(), host.deletions()),
-            (expected, vec![])
-        );
-    }
+fn a_restore_leaves_the_replaced_volume_with_a_note_and_without_an_expiry() {
+    let mut host = Host::with(&db());
+    let other = host.add("other");
+    host.restore("/db", &other);
+    host.bench.fail_over();
+    host.bench.wait(10 * DAY);
+    host.run(3);
+    let warnings = host.bench.services.data_warnings();
+    assert!(matches!(&warnings[..], [only] if only.is_note));
+    assert_eq!(host.deletions(), []);
 }
 
 #[test]

@@ -198,33 +198,6 @@ impl Volumes {
         }
     }
 
-    /// The replaced volume, if a forced attach looks like the last step of a move that a client
-    /// makes itself, as in release 0.3.0: a spare replaces a stopped volume on another agent.
-    pub fn source_of_client_move(
-        &self,
-        volumes: &BTreeSet<Arc<str>>,
-        replace: &BTreeSet<Arc<str>>,
-        apps: Apps<'_>,
-    ) -> Option<Arc<str>> {
-        let spare = self.spare(volumes.first()?, apps)?;
-        let source = replace.first()?;
-        let home = &apps.attached_agent(source)?.id;
-        let is_move = (volumes.len(), replace.len()) == (1, 1)
-            && !PathId::of_volume(source)?.is_named_volume()
-            && *home != spare.agent.id
-            && self.hosts.absence(home).is_none()
-            && !apps.has_task_on(source);
-        is_move.then(|| Arc::clone(source))
-    }
-
-    /// Records the result of [`Self::source_of_client_move`], after the attach.
-    pub fn note_client_move(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) {
-        if let Some(mut kept) = self.kept.get(key).cloned() {
-            kept.seems_moved = true;
-            self.put_kept(key, kept, turn);
-        }
-    }
-
     /// The number of the instance that an attached volume belongs to, or that a kept one had.
     pub(super) fn number_of_volume(&self, key: &str, apps: Apps<'_>) -> Option<u32> {
         match self.kept.get(key) {

@@ -64,10 +64,6 @@ pub struct Kept {
     /// it yet. Its retention is never `Timed`, so that release 0.3.0 keeps it too.
     #[serde(default)]
     pub(super) is_undecided: bool,
-    /// Whether a client seems to have moved the data. That is a guess, so it only spares users the
-    /// warning about an undecided volume.
-    #[serde(default)]
-    pub(super) seems_moved: bool,
 }
 
 impl Kept {
@@ -133,7 +129,7 @@ impl Volumes {
     /// Adds or updates the record of a kept (unattached) volume, and stores it. Cancels its expiry
     /// unless its retention is `Timed`. The volume's app converges afterwards, because the record
     /// may block or unblock its launches.
-    pub(super) fn put_kept(&mut self, key: &Arc<str>, mut kept: Kept, turn: &mut Turn<'_>) {
+    fn put_kept(&mut self, key: &Arc<str>, mut kept: Kept, turn: &mut Turn<'_>) {
         if kept.retention != Retention::Timed {
             // Release 0.2.0 ignores the retention, and would delete the volume at `until`.
             kept.until = after(turn.now.wall, NO_END);
@@ -297,7 +293,6 @@ impl Volumes {
             is_unseen: keeping.state == VolumeState::Replaced,
             number,
             is_undecided: keeping.is_undecided,
-            seems_moved: false,
         };
         self.add_kept(key, kept, keeping.time, turn);
     }
@@ -384,7 +379,6 @@ impl Volumes {
             is_unseen: false,
             number: None,
             is_undecided: false,
-            seems_moved: false,
         };
         let key = format!("{}.{}", id.flat(), turn.host.random_id());
         let key: Arc<str> = key.into();

@@ -257,6 +257,7 @@ impl Volumes {
                 app: app.id.clone(),
                 is_critical,
                 is_about_backups: false,
+                is_note: false,
                 since,
                 text: format!("It mounts the volume {name}. {text}"),
             };
@@ -290,6 +291,7 @@ impl Volumes {
             app: id.clone(),
             is_critical: false,
             is_about_backups: false,
+            is_note: false,
             since: definition.last_config_change_at.0,
             text: format!(
                 "It has {} of {wanted} MiB, because {} lacks free disk space. Free some, or use \

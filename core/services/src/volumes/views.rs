@@ -149,6 +149,7 @@ impl Volumes {
             app: app.clone(),
             is_critical: false,
             is_about_backups: false,
+            is_note: false,
             since,
             text,
         };
@@ -159,12 +160,14 @@ impl Volumes {
     fn undecided(&self, app: &PathId) -> Vec<DataWarning> {
         let mut warnings = Vec::new();
         for (key, kept) in of_app(&self.kept, app) {
-            let is_reported = kept.awaits_decision() && !kept.seems_moved;
-            if let Some(agent) = kept.agent.as_ref().filter(|_| is_reported) {
+            if kept.awaits_decision()
+                && let Some(agent) = &kept.agent
+            {
                 warnings.push(DataWarning {
                     app: app.clone(),
                     is_critical: false,
                     is_about_backups: false,
+                    is_note: true,
                     since: kept.since.0,
                     text: replaced(key, &agent.hostname, kept.since),
                 });

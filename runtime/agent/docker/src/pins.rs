@@ -75,9 +75,9 @@ impl Pins {
                 Source::Unshifted(directory, namespace) => {
                     let opened = directories::open(directory)?;
                     let tree = detached(&opened).map_err(|error| self.failed(&error.into()))?;
-                    unshift(&tree, namespace).map_err(|reason| Error::Host {
+                    unshift(&tree, namespace).map_err(|error| Error::Host {
                         action: "mount a volume",
-                        reason,
+                        reason: error.to_string(),
                     })?;
                     Pin::Mount(tree)
                 }

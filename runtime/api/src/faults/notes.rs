@@ -15,6 +15,7 @@ pub const UNCHECKED: &str = "unchecked";
 pub const LIBPROCESS_REFUSED: &str = "libprocess_refused";
 pub const UNVERIFIED_VOLUMES: &str = "unverified_volumes";
 pub const VOLUME_UNUSED: &str = "volume_unused";
+pub const VOLUME_REPLACED: &str = "volume_replaced";
 pub const RESERVE_HOST: &str = "reserve_host";
 pub const RESERVE_RACK: &str = "reserve_rack";
 pub const RESERVE_UPGRADE: &str = "reserve_upgrade";
@@ -55,6 +56,10 @@ pub const NOTES: &[(&str, &str)] = &[
     (
         VOLUME_UNUSED,
         "A named volume has left its group's definition. It stays until you wipe it.",
+    ),
+    (
+        VOLUME_REPLACED,
+        "A replaced volume may have newer data than its replacement. It stays until you decide.",
     ),
     (
         RESERVE_HOST,

@@ -133,6 +133,10 @@ report! {
         /// Whether the deployment begins paused.
         pub paused: bool => "paused" if set,
         pub unchanged: bool => "unchanged" if set,
+        /// The named volumes whose definitions change. They have no steps in the deployment.
+        pub volumes: Vec<super::named::ChangedVolume> => "volumes" if any,
+        pub left_behind: Vec<super::named::LeftBehind> => "leftBehind" if any,
+        pub starts_empty: Vec<super::named::StartsEmpty> => "startsEmpty" if any,
         /// Only for a pod, whose response is its definition.
         pub version: Option<String> => "version" if some,
         pub deployment_id: Option<String> => "deploymentId" if some,

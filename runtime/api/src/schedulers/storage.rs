@@ -1,5 +1,6 @@
 //! What the scheduler of apps reports under `/v2/volumes` and `/v2/backups`.
 
+use super::named::NamedDetails;
 use super::report::report;
 use crate::time::{Moment, span};
 use serde::{Deserialize, Serialize};
@@ -10,11 +11,13 @@ report! {
     #[serde(default)]
     pub struct Volume {
         pub id: String => "id",
-        pub app_id: String => "appId",
+        /// Empty for a named volume.
+        pub app_id: String => "appId" if any,
         /// The instance's number, if its app has an identity.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub number: Option<u32> => "number" if some,
-        /// `used`, `idle`, `kept`, `replaced`, `lost`, `unknown`, `creating` or `spare`.
+        /// `used`, `idle`, `kept`, `replaced`, `lost`, `unknown`, `creating` or `spare`. A named
+        /// volume can also be `unused`, or `unplaced` until it has an agent and an id.
         pub state: String => "state",
         pub agent_id: String => "agentId",
         pub host: Option<String> => "host",
@@ -24,6 +27,11 @@ report! {
         pub kept_since: Option<Moment> => "keptSince",
         pub kept_until: Option<Moment> => "keptUntil",
         pub paths: Vec<Mounted> => "paths",
+        /// The full name of a named volume.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub name: Option<String> => "name" if some,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub named: Option<NamedDetails> => "named" if some,
     }
 }
 
@@ -53,7 +61,7 @@ impl Volume {
     /// releases may add, count as `kept`.
     #[must_use]
     pub fn is_kept(&self) -> bool {
-        !self.is_attached() && !self.is_spare()
+        !self.is_attached() && !self.is_spare() && self.state != "unplaced"
     }
 
     /// Whether the volume belongs to an instance of its app.
@@ -85,7 +93,10 @@ report! {
     #[serde(default)]
     pub struct Deletion {
         pub id: String => "id",
-        pub app_id: String => "appId",
+        /// Empty for a named volume.
+        pub app_id: String => "appId" if any,
+        /// The full name of a named volume.
+        pub volume: Option<String> => "volume" if some,
         pub host: Option<String> => "host",
         #[serde(skip)]
         pub agent_id: String => "agentId",
@@ -111,6 +122,10 @@ report! {
         pub keeps_replaced: bool => "keepsReplaced",
         pub volumes: Vec<Volume> => "volumes",
         pub deleting: Vec<Deletion> => "deleting",
+        /// The copies of named volumes. They are listed apart, because a client of release 0.3.0
+        /// would take them for an app's.
+        pub named_volumes: Vec<Volume> => "namedVolumes" if any,
+        pub named_deleting: Vec<Deletion> => "namedDeleting" if any,
     }
 }
 
@@ -123,7 +138,11 @@ report! {
     #[serde(default)]
     pub struct Backup {
         pub id: String => "id",
-        pub app_id: String => "appId",
+        /// Empty for a named volume.
+        pub app_id: String => "appId" if any,
+        /// The full name of a named volume.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub volume: Option<String> => "volume" if some,
         pub volume_id: String => "volumeId",
         pub agent_id: String => "agentId",
         pub host: String => "host",
@@ -167,7 +186,10 @@ report! {
     #[serde(default)]
     pub struct BackupStatus {
         pub id: String => "id",
-        pub app_id: String => "appId",
+        /// Empty for a named volume.
+        pub app_id: String => "appId" if any,
+        /// The full name of a named volume.
+        pub volume: Option<String> => "volume" if some,
         pub newest_backup: Option<String> => "newestBackup",
         pub requested: bool => "requested",
         pub failure: Option<String> => "failure",
@@ -178,4 +200,6 @@ report! {
 #[derive(Debug, Deserialize)]
 pub struct Backups {
     pub backups: Vec<Backup>,
+    #[serde(default, rename = "namedBackups")]
+    pub named_backups: Vec<Backup>,
 }

@@ -10,7 +10,7 @@ use super::volumes::{
 use super::{Api, App, Calls, Connection, Job, Rollout, Rows, Stop, Wanted};
 use super::{apps_with_alerts, counted, instant, jobs, operations};
 use crate::answer::{Context, Refusal};
-use crate::faults::notes::APP_HINT;
+use crate::faults::notes::{APP_HINT, VOLUME_REPLACED};
 use crate::faults::{
     self, APP_DEPLOYMENT_FAILED, APP_FAILS, APP_SHORT, Fault, JOB_FAILED, Severity,
 };
@@ -286,6 +286,7 @@ impl Rows<App> {
                 "with a volume that needs a decision",
             ),
             (BACKUP_PROBLEM, Severity::Warning, "without a recent backup"),
+            (VOLUME_REPLACED, Severity::Warning, "with a replaced volume"),
         ] {
             let warnings = warnings.iter().filter(|one| one.condition() == id);
             let found = warnings.map(|warning| {
@@ -300,8 +301,13 @@ impl Rows<App> {
                 fault.since = Some(warning.since);
                 fault
             });
+            // An ordinary restore must not fail `tepui check`.
+            let list = match id {
+                VOLUME_REPLACED => &mut view.notes,
+                _ => &mut view.faults,
+            };
             for fault in listed(found.collect(), 0, id, "apps", which) {
-                view.faults.push(Fault { severity, ..fault });
+                list.push(Fault { severity, ..fault });
             }
         }
     }

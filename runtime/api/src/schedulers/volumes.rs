@@ -3,6 +3,7 @@
 use super::named_volumes::{COPIES_MAX, NamedVolume};
 use super::report::report;
 use super::{App, Call, Connection, RoutingAlert, Rows, Stop, storage};
+use crate::faults::notes::VOLUME_REPLACED;
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -132,6 +133,9 @@ report! {
         /// Whether the problem is that backups are not made.
         #[serde(default)]
         pub backups: bool => "backups",
+        /// Whether nothing is wrong, and a replaced volume only waits for a decision.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub note: bool => "note" if set,
         pub since: Moment => "since",
         pub text: String => "text",
     }
@@ -141,6 +145,9 @@ impl DataWarning {
     /// The id of the fault that reports this warning.
     #[must_use]
     pub const fn condition(&self) -> &'static str {
+        if self.note {
+            return VOLUME_REPLACED;
+        }
         match (self.critical, self.backups) {
             (true, _) => DATA_UNAVAILABLE,
             (false, true) => BACKUP_PROBLEM,

@@ -21,7 +21,7 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 const BODY_BYTES_MAX: usize = 1_024;
 
 /// The addresses of a name, according to this host's resolver.
-pub async fn resolve(name: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
+pub(super) async fn resolve(name: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
     match timeout(RESOLVE_TIMEOUT, lookup_host((name, port))).await {
         Ok(Ok(found)) => Ok(found.collect()),
         Ok(Err(error)) => Err(error.to_string()),

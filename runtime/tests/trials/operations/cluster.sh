@@ -65,7 +65,7 @@ join_as() {
 }
 
 # The hosts share this machine's disk, and a restore leaves a volume for the operator to decide on.
-is_well() { tepui check --ignore disk,data_conflict; }
+is_well() { tepui check --ignore disk; }
 
 masters_answer() { shows '3 of 3 answer' tepui status; }
 

@@ -1,7 +1,7 @@
 //! Reads the definitions from the file that the user passes to `tepui rehearse`.
 
 use serde_json::{Value, json};
-use tepui_services::{App, AppChange, Change, GroupUpdate};
+use tepui_services::{App, AppChange, Change, GroupUpdate, GroupVolume};
 
 /// Returns the definitions in the user's file, which contains either one definition or a list of
 /// them.
@@ -30,6 +30,12 @@ pub fn written(change: &Change) -> Option<Vec<Value>> {
     }
 }
 
+/// Leaves out the backups, which are not simulated, and whose command may contain a secret.
+fn written_volumes(volumes: &[GroupVolume]) -> Value {
+    let entry = |volume: &GroupVolume| (volume.name.clone(), json!({ "size": volume.size_mib }));
+    Value::Object(volumes.iter().map(entry).collect())
+}
+
 fn written_group(group: &GroupUpdate) -> Value {
     let GroupUpdate {
         id,
@@ -38,7 +44,7 @@ fn written_group(group: &GroupUpdate) -> Value {
         dependencies,
         pods,
         enforce_role,
-        volumes: _,
+        volumes,
     } = group;
     let members = |list: &Vec<App>| Value::from_iter(list.iter().map(tepui_formats::write_app));
     json!({
@@ -48,5 +54,6 @@ fn written_group(group: &GroupUpdate) -> Value {
         "groups": groups.as_ref().map(|all| Value::from_iter(all.iter().map(written_group))),
         "dependencies": dependencies,
         "enforceRole": enforce_role,
+        "volumes": volumes.as_deref().map(written_volumes),
     })
 }

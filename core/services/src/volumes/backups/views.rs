@@ -210,6 +210,7 @@ impl Volumes {
             app,
             is_critical: false,
             is_about_backups: true,
+            is_note: false,
             since,
             text,
         })

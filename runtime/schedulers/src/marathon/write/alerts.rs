@@ -44,6 +44,7 @@ fn data_warning(warning: DataWarning) -> api::DataWarning {
         named: warning.app.is_named_volume(),
         critical: warning.is_critical,
         backups: warning.is_about_backups,
+        note: warning.is_note,
         since: warning.since.into(),
         text: warning.text,
     }

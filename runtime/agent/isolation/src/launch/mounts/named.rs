@@ -165,13 +165,13 @@ impl Numbering {
 ///
 /// # Errors
 /// If the mount's file system has no ID-mapped mounts.
-pub fn unshift(mount: &OwnedFd, namespace: &Path) -> Result<(), String> {
+pub fn unshift(mount: &OwnedFd, namespace: &Path) -> io::Result<()> {
     let mapped = File::open(namespace).and_then(|opened| mount_setattr_idmap(mount, &opened));
     mapped.map_err(|error| {
-        format!(
+        io::Error::other(format!(
             "cannot map the owners of a named volume ({error}): it needs a file system such as \
              ext4, XFS or Btrfs, or an image in a container of type MESOS"
-        )
+        ))
     })
 }
 

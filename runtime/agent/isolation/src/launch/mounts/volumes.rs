@@ -134,7 +134,7 @@ fn bind(bind: &Bind) -> Result<Volume<'_>, String> {
     flags.set(OpenTreeFlags::AT_RECURSIVE, bind.recursive);
     let mount = open_tree(&source, "", flags).cannot(&what)?;
     if let Some(namespace) = &bind.unshifted_by {
-        named::unshift(&mount, namespace)?;
+        named::unshift(&mount, namespace).map_err(|error| error.to_string())?;
     }
     let owned = match bind.owned {
         // Reopen the source for changing its owner later. That must go through the host's mount,
