@@ -1,5 +1,6 @@
-//! Checks that simulated users set each field of the definitions and each setting of the schedulers,
-//! and send each request for jobs and the queue. `inputs.txt` lists the exceptions, with reasons.
+//! Checks that simulated users set each field of the definitions and each setting of the
+//! schedulers, and send each request for jobs and the queue. `inputs.txt` lists the exceptions,
+//! with reasons.
 //!
 //! The fields come from the pinned schemas. A field counts as set if a generator names it in a
 //! literal of its type, or assigns to a field of that name.

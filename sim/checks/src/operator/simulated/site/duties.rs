@@ -301,12 +301,19 @@ impl SiteOperator {
         let now = cx.now();
         let mut due = Vec::new();
         let deletions = leader.pending_deletions();
+        // Tasks do not record which copy they mount.
+        let may_be_mounted = |key: &str| {
+            let mut used = self.processes.values().flat_map(|one| one.keys());
+            used.any(|own| {
+                owner_of_key(own) == owner_of_key(key)
+                    && (own == key || !self.directory.open.contains_key(own))
+            })
+        };
         let is_unneeded = |key: &str, host: &str| {
             self.weather.is_in_service(host, now)
                 && has_volume(cx, host, key) == Some(true)
                 && site.copy(key).is_none()
-                // Tasks do not record which copy they mount.
-                && !self.processes.values().flat_map(|one| one.keys()).any(|own| owner_of_key(own) == owner_of_key(key) && (own == key || !self.directory.open.contains_key(own)))
+                && !may_be_mounted(key)
         };
         for deletion in &deletions {
             if deletion

@@ -158,8 +158,8 @@ impl SiteOperator {
         cx.request_in(term, call);
     }
 
-    /// Gives a host a new identity, which its agent has from its next start on. Only the first hosts
-    /// have a master, and only at first.
+    /// Gives a host a new identity, which its agent has from its next start on. Only the first
+    /// hosts have a master, and only at first.
     pub(super) fn join(&mut self, cx: &mut Context<'_>, name: &str, master: Option<MasterId>) {
         self.last_identity += 1;
         let identity = self.last_identity;

@@ -143,7 +143,8 @@ impl Tracked {
         self.harm = Harm::Other;
     }
 
-    /// Whether the operation may fail because of a fault. A change of leader uses up short timeouts.
+    /// Whether the operation may fail because of a fault. A change of leader uses up short
+    /// timeouts.
     pub fn is_spoiled(&self) -> bool {
         self.harm == Harm::Other || (self.harm == Harm::Failover && !self.has_long_timeout())
     }
