@@ -2,6 +2,7 @@
 
 use crate::client::{Context, Limit};
 use crate::{CaCall, Call, Change, Directory, Error, Level, Query, Refusal, Reply};
+use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
 use core::time::Duration;
@@ -148,7 +149,7 @@ impl Enrolling {
                 self.limit = None;
                 let change = Change::Settings {
                     previous: self.previous.take(),
-                    next: self.acme.clone(),
+                    next: Box::new(self.acme.clone()),
                 };
                 (Step::Recording, Call::Change(change))
             }

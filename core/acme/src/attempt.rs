@@ -6,6 +6,7 @@ use crate::order::{Order, Progress};
 use crate::queue::Pace;
 use crate::self_check::SelfCheck;
 use crate::{Call, Certificate, Change, Error, Level, Reply};
+use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
@@ -177,7 +178,7 @@ impl Attempt {
 
     fn record(&mut self, next: Step, step: OrderStep) -> Next {
         let change = Change::Step {
-            acme: self.setup.acme.clone(),
+            acme: Box::new(self.setup.acme.clone()),
             domain: self.domain.clone(),
             record: None,
             step,

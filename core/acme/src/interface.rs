@@ -1,6 +1,7 @@
 //! What the client and its driver exchange.
 
 use crate::{AddressProblem, Enrollment, Error, Refusal};
+use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec;
@@ -325,12 +326,12 @@ pub enum Change {
         /// The settings that must still apply.
         previous: Option<Acme>,
         /// The new ones.
-        next: Acme,
+        next: Box<Acme>,
     },
     /// Records a step of an order.
     Step {
         /// The account that must still be in use.
-        acme: Acme,
+        acme: Box<Acme>,
         /// The order's domain.
         domain: String,
         /// The record that the domain must still have, if that matters.
@@ -353,7 +354,7 @@ impl Change {
         let (is_current, request) = match self {
             Change::Settings { previous, next } => (
                 services.acme() == previous.as_ref(),
-                RoutingRequest::SetAcme(Some(next)),
+                RoutingRequest::SetAcme(Some(*next)),
             ),
             Change::Step {
                 acme,

@@ -3,6 +3,7 @@
 
 use crate::client::{Context, Next};
 use crate::{CaCall, Call, Change, Error, Level, Query, Renewal, Reply};
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::format;
 use alloc::string::String;
@@ -253,7 +254,7 @@ impl Renewals {
         };
         let renew_at = Some(at);
         let change = Change::Step {
-            acme: self.acme.clone(),
+            acme: Box::new(self.acme.clone()),
             domain: domain.clone(),
             record: Some(record.clone()),
             step: OrderStep::Issued { validity, renew_at },

@@ -79,7 +79,7 @@ fn host_agent(survey: &Survey, id: &AgentId) -> HostAgent {
     }
 }
 
-fn removal(planning: Planning<'_>, order: RemovalOrder) -> Result<RemovalOrder, NoPlan> {
+fn removal(planning: Planning<'_>, order: &RemovalOrder) -> Result<RemovalOrder, NoPlan> {
     let survey = survey(planning)?;
     let ids = order.drain.agents.iter().chain(&order.lost);
     let agents = Vec::from_iter(ids.map(|id| host_agent(&survey, id)));

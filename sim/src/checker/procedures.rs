@@ -7,6 +7,7 @@ use std::time::Duration;
 use tepui_core::ids::MasterId;
 use tepui_core::log::{Ballot, Membership};
 use tepui_core::master::MasterNode;
+use tepui_core::master::leading::Leading;
 use tepui_core::message::hosts::{HostOrder, RemovedHost};
 use tepui_core::message::operator::{Answer, Refusal, Request, RequestId};
 use tepui_core::procedure::{ENDED_MAX, Kind, Phase, Procedure, ProcedureId};
@@ -200,7 +201,7 @@ impl ProcedureChecker {
     /// # Errors
     /// If a procedure is lost, overdue, or shares an agent with another.
     pub fn on_leader(&mut self, at: SimTime, master: &MasterNode, now: Now) -> Result<(), Broken> {
-        let Some(ballot) = master.leading().map(|leading| leading.ballot()) else {
+        let Some(ballot) = master.leading().map(Leading::ballot) else {
             return Ok(());
         };
         let version = master.registry().version();

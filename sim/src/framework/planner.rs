@@ -29,5 +29,5 @@ pub struct HostPlanner {
     /// The moves that balance the load.
     pub rebalance: fn(Planning<'_>) -> Result<Vec<PlannedMove>, NoPlan>,
     /// Checks the removal of a host, and decides how its agents are drained.
-    pub removal: fn(Planning<'_>, RemovalOrder) -> Result<RemovalOrder, NoPlan>,
+    pub removal: fn(Planning<'_>, &RemovalOrder) -> Result<RemovalOrder, NoPlan>,
 }

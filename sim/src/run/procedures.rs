@@ -248,7 +248,7 @@ impl Run<'_> {
             let Some(planning) = self.planning() else {
                 return false;
             };
-            match (planner.removal)(planning, removal) {
+            match (planner.removal)(planning, &removal) {
                 Ok(decided) => removal = decided,
                 Err(NoPlan(why)) => {
                     self.start_nothing(name, format!("refused: {why}"), !options.may_fail);

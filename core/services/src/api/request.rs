@@ -3,6 +3,7 @@
 use super::{Control, Deployment, DeploymentId, Error, ProbeResult, Problem, Task, Traffic};
 use super::{DataChanges, Hint, VolumeDifference};
 use crate::definition::{App, Definition, GroupVolume, PathId, Ratio, Version};
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -250,7 +251,7 @@ pub type Answer = Result<Reply, Error>;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Reply {
     /// The change was stored.
-    Changed(Changed),
+    Changed(Box<Changed>),
     /// These tasks are being killed.
     Killed(Vec<Arc<Task>>),
     /// The request has no other result.

@@ -6,6 +6,7 @@
 use super::View;
 use crate::api::{Affected, VolumeSet, VolumeWork};
 use crate::definition::{Definition, PathId};
+use crate::service::Service;
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec;
@@ -95,7 +96,7 @@ impl View<'_> {
             return site.map_or_else(Vec::new, |site| vec![(site.key, site.agent)]);
         }
         let service = self.apps.services.get(id).into_iter();
-        let all = service.flat_map(|service| service.reservations());
+        let all = service.flat_map(Service::reservations);
         all.map(|(key, agent)| (Arc::clone(key), Arc::clone(agent)))
             .collect()
     }

@@ -56,19 +56,19 @@ impl Procedures {
             let why = format!("the operation {id} started before the instance was ready");
             self.end(index, Ending::failed(why), turn);
         }
-        self.begin(order, planned, scope, turn);
+        self.begin(order, &planned, scope, turn);
         Ok(Reply::Done)
     }
 
     fn begin(
         &mut self,
         order: &ProcedureOrder,
-        planned: Planned,
+        planned: &Planned,
         scope: Scope,
         turn: &mut Turn<'_>,
     ) {
         let now = turn.now;
-        let mut record = first_record(order, &planned, scope, turn);
+        let mut record = first_record(order, planned, scope, turn);
         if planned.plan.copies.is_empty() {
             let text = record.nothing_to_move();
             record.common.finish(now.wall, Outcome::Succeeded, &text);
@@ -78,7 +78,7 @@ impl Procedures {
         for index in 0..planned.plan.copies.len() {
             record
                 .pairs
-                .push(add_pair(order, &planned, index, deadline, turn));
+                .push(add_pair(order, planned, index, deadline, turn));
         }
         let mut running = Running {
             record,

@@ -7,6 +7,7 @@ use crate::deployments;
 use crate::keys::CALLBACKS;
 use crate::service::Service;
 use crate::volumes::{self, Input as ToVolumes};
+use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
@@ -128,7 +129,7 @@ impl Services {
         if !dry_run {
             self.tell_volumes(ToVolumes::Authored(&changed.deployment, permissions), turn);
         }
-        Reply::Changed(changed)
+        Reply::Changed(Box::new(changed))
     }
 
     /// Stores a callback URL that receives all events. This implements Marathon's event

@@ -275,7 +275,7 @@ impl Bench {
             dry_run: false,
         };
         match self.request(request)? {
-            Reply::Changed(changed) => Ok(changed),
+            Reply::Changed(changed) => Ok(*changed),
             other => panic!("{other:?}"),
         }
     }

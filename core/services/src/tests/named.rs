@@ -182,7 +182,7 @@ impl Cluster {
             volumes: owners.iter().cloned().collect(),
         };
         match self.host.bench.request(request)? {
-            Reply::Changed(changed) => Ok(changed),
+            Reply::Changed(changed) => Ok(*changed),
             other => panic!("{other:?}"),
         }
     }

@@ -55,6 +55,7 @@ impl Volumes {
         let stray = stray.filter(|stray| stray.state != StrayState::Abandoned);
         let stray = stray.ok_or_else(missing)?;
         let id = PathId::of_volume(key).ok_or_else(missing)?;
+        let name = id.shown();
         let paths: Vec<&str> = stray
             .volumes
             .iter()
@@ -63,14 +64,14 @@ impl Volumes {
         let needs = format!("the role {} and the volumes {paths:?}", stray.role);
         let Some(definition) = apps.catalog.app(&id) else {
             return Err(volume_error(format!(
-                "The definition of {id} is not stored. Run it first, with {needs}, and then \
+                "The definition of {name} is not stored. Run it first, with {needs}, and then \
                  undelete {key}."
             )));
         };
         let app = &definition.app;
         if apps.role_of(Some(app)) != stray.role || sizes_for(key, stray, app).is_none() {
             let message =
-                format!("{id} cannot use {key}: it needs {needs}, in their original order.");
+                format!("{name} cannot use {key}: it needs {needs}, in their original order.");
             return Err(volume_error(message));
         }
         Ok(Arc::clone(definition))
@@ -95,28 +96,30 @@ impl Volumes {
             .max_by_key(|definition| definition.version)
             .ok_or_else(|| volume_error("Name at least one volume.".into()))?;
         let id = &newest.app.id;
+        let name = id.shown();
         let app = &apps.catalog.app(id).unwrap_or(newest).app;
         let suits = |definition: &Arc<Definition>| {
             (&definition.app.id, definition.app.has_group_role) == (id, app.has_group_role)
                 && app.can_use_volumes_of(&definition.app)
         };
         if !definitions.iter().all(suits) {
-            let message = format!("All volumes must have the app, role, paths and types of {id}.");
+            let message =
+                format!("All volumes must have the app, role, paths and types of {name}.");
             return Err(volume_error(message));
         }
         if id.is_named_volume() && volumes.len() > 1 {
-            let message = format!("{} is one volume: name one copy of it.", id.shown());
+            let message = format!("{name} is one volume: name one copy of it.");
             return Err(volume_error(message));
         }
         let attached = apps.attached_keys(id);
         if let Some(key) = replace.difference(&attached).next() {
-            return Err(volume_error(format!("{key} is not a volume of {id}.")));
+            return Err(volume_error(format!("{key} is not a volume of {name}.")));
         }
         let limit = attached.len().max(app.most_instances() as usize);
         // Reject the request if it would leave the app with surplus volumes, because it would be
         // unclear which of them its instances should use.
         if !attached.is_empty() && attached.len() - replace.len() + volumes.len() > limit {
-            let message = format!("{id} has volumes for its instances: name those to replace.");
+            let message = format!("{name} has volumes for its instances: name those to replace.");
             return Err(volume_error(message));
         }
         Ok(Arc::clone(newest))
@@ -405,7 +408,8 @@ impl Volumes {
             if let Some(task) = turn.apps().services[&id].task_on(key)
                 && task.unreachable_since.is_none()
             {
-                let message = format!("{} uses this volume: scale {id} down first.", task.id);
+                let name = id.shown();
+                let message = format!("{} uses this volume: scale {name} down first.", task.id);
                 return Err(volume_error(message));
             }
             let retention = self.retention_without_app(key, Retention::Indefinite, turn.apps());

@@ -219,7 +219,7 @@ impl Procedures {
             Operation::ChangeScheduler {
                 change: SchedulerChange::Write(_),
                 ..
-            } => self.on_written(now, result, fx),
+            } => self.on_written(now, &result, fx),
             Operation::ChangeScheduler {
                 change: SchedulerChange::Remove(_),
                 ..

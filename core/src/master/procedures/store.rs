@@ -184,12 +184,12 @@ impl Procedures {
     pub(super) fn on_written(
         &mut self,
         now: Now,
-        result: Result<(), String>,
+        result: &Result<(), String>,
         fx: &mut Outbox<Effect>,
     ) {
         let write = self.writing.take().expect("only own writes are stored");
         if let Some(id) = write.asked {
-            let answer = match &result {
+            let answer = match result {
                 Ok(()) => Ok(Answer::Done),
                 Err(why) => Err(Refusal::Busy(format!("cannot store the operation: {why}"))),
             };

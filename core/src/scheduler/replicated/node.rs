@@ -269,7 +269,7 @@ impl<L: Replicated> ReplicatedNode<L> {
         };
         let now = cx.now;
         self.step(cx, |logic, step| {
-            logic.on_directives(now, &directives, step)
+            logic.on_directives(now, &directives, step);
         });
         true
     }

@@ -11,6 +11,7 @@ use tepui_capacity::{Joining, Name, Uncertainty, UsedNetworks};
 use tepui_core::resources::Role;
 use tepui_export::{AgentState, Export, Gap, Task};
 use tepui_formats::TaskIdParts;
+use tepui_jobs::Job;
 use tepui_services::placement::{Reliability, needs_by_default};
 use tepui_services::{App, PathId, Publication};
 use tepui_workload::{Census, DiskKind};
@@ -133,7 +134,7 @@ fn operation(
         ids.insert(app.id.clone());
         ids.extend(app.mounted_volumes());
     }
-    let of_job = change.orders.job.iter().flat_map(|job| job.mounts());
+    let of_job = change.orders.job.iter().flat_map(Job::mounts);
     ids.extend(of_job.filter_map(|mount| PathId::of_volume_name(&mount.volume)));
     let held = ids.intersection(&running.held).next().map(PathId::shown);
     let busy = (0..cluster.machines.len()).find(|machine| {

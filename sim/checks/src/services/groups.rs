@@ -73,7 +73,7 @@ impl Experiment<'_> {
     fn change(&mut self, change: Change) -> Result<Changed, Error> {
         let now = self.now;
         match self.step(|services, step| services.on_request(now, forced(change), step))? {
-            Reply::Changed(changed) => Ok(changed),
+            Reply::Changed(changed) => Ok(*changed),
             other => unreachable!("a change is answered with {other:?}"),
         }
     }

@@ -9,6 +9,7 @@ use crate::api::{
     VolumePlan,
 };
 use crate::definition::{Definition, PathId};
+use crate::service::Service;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::sync::Arc;
@@ -258,10 +259,6 @@ impl<'a> Planner<'a> {
     }
 
     fn instances_of(&self, app: &PathId) -> usize {
-        self.view
-            .apps
-            .services
-            .get(app)
-            .map_or(0, |service| service.wanted())
+        self.view.apps.services.get(app).map_or(0, Service::wanted)
     }
 }

@@ -5,7 +5,7 @@ use super::{agents_page, drain, stored};
 use crate::act::preview::fingerprint;
 use crate::act::{Act, Preview, add_effects};
 use crate::answer::{Context, Refusal, Stop};
-use crate::model::AgentState;
+use crate::model::{AgentState, Volume};
 use crate::query::start;
 use crate::text::counted;
 use crate::view::{self, AgentDetail};
@@ -47,7 +47,7 @@ impl HostAgents {
                 is_running: !state.is_away() && state != Down,
                 has_tasks_to_move: agent.row.tasks > 0 && !matches!(state, Draining | Drained),
                 has_maintenance: agent.maintenance_at.is_some(),
-                volumes: agent.volumes.iter().map(|one| one.label()).collect(),
+                volumes: agent.volumes.iter().map(Volume::label).collect(),
             })
         });
         HostAgents {

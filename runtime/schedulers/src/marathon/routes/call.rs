@@ -207,7 +207,7 @@ impl Call {
         let Reply::Changed(changed) = self.api.instance.ask_prepared(prepare).await?? else {
             unreachable!("the answer to a change is Reply::Changed");
         };
-        Ok(changed)
+        Ok(*changed)
     }
 
     fn announce_pods(&self, changed: &Changed) {

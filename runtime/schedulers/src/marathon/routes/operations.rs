@@ -338,7 +338,7 @@ async fn find(call: &Call, id: &str) -> Result<VolumeProcedure, Error> {
 }
 
 pub async fn list(call: &Call) -> Answer {
-    let mut all = call.read(|all, now| all.procedures(now)).await?;
+    let mut all = call.read(Services::procedures).await?;
     all.retain(|procedure| is_visible(call, procedure));
     Ok(json(write::operation::list(&all)))
 }

@@ -2,6 +2,7 @@
 
 use super::Soak;
 use super::observe::{list, text};
+use super::operations::Operation;
 use super::site_file::{self, owner};
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -77,7 +78,7 @@ impl Soak {
             false => json!({}),
         };
         let site = &self.overview.site;
-        let is_calm = !self.operations.listed.iter().any(|one| one.is_open())
+        let is_calm = !self.operations.listed.iter().any(Operation::is_open)
             && (site.copies.iter()).all(|one| one.state != CopyState::Disputed);
         if is_valid && is_calm {
             let expected = site.expect(file);

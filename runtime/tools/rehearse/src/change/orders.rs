@@ -167,7 +167,7 @@ impl Planner<'_> {
             dry_run,
         };
         match services.on_request(now, request, &mut Step::default()) {
-            Ok(Reply::Changed(changed)) => Ok(changed),
+            Ok(Reply::Changed(changed)) => Ok(*changed),
             Ok(_) => unreachable!("a change has this reply"),
             // The change itself is valid, and was refused only because of the limit on deployments.
             // So a dry run can still show its effects.

@@ -281,7 +281,12 @@ impl<'a> Inputs<'a> {
             Action::Secrets => {
                 let existing = SECRETS.into_iter().filter(|_| rng.chance(3, 4));
                 let versions = existing.map(|secret| (secret.to_owned(), 1));
-                Request::Secrets(SecretVersions::new(versions.collect()))
+                let versions = SecretVersions::new(versions.collect());
+                if rng.chance(1, 3) {
+                    Request::ChangedSecrets(versions)
+                } else {
+                    Request::Secrets(versions)
+                }
             }
             _ => unreachable!("{action:?} is not a request"),
         }))

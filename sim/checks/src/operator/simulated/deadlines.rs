@@ -1,7 +1,7 @@
 //! Checks that the work which the manual promises for backups and volumes is done in time.
 //!
-//! A wait counts only while the work is really possible: the leader is subscribed and has stored its
-//! writes, and the hosts that it needs are in service. So the deadlines also hold under faults.
+//! A wait counts only while the work is really possible: the leader is subscribed and has stored
+//! its writes, and the hosts that it needs are in service. So the deadlines also hold under faults.
 
 use super::checks::{NOTICED_WITHIN, has_processes, has_user};
 use super::observe::has_volume;
@@ -77,7 +77,7 @@ pub(super) struct Deadlines {
     clock_error_millis: i64,
     /// The volumes that an earlier leader has detached. A new leader keeps them for an hour.
     inherited: BTreeSet<Arc<str>>,
-    /// For each volume, how many of its backups had failed before its present series of failures.
+    /// For each volume, how many of its backups had failed before its current series of failures.
     earlier_failures: BTreeMap<Arc<str>, u32>,
 }
 

@@ -1,5 +1,6 @@
 //! Judges each decision to let a backup expire by the backups that the hosts really have then.
 
+use super::backups::Backups;
 use super::checks::NOTICED_WITHIN;
 use super::{Context, SimulatedOperator};
 use crate::operator::model::{BACKUPS_KEPT, Verdict};
@@ -20,7 +21,7 @@ pub(super) struct Expiries {
 impl SimulatedOperator {
     /// Whether the backup is on the disk of a host whose agent runs.
     pub(super) fn is_readable(&self, cx: &Context<'_>, id: &str) -> bool {
-        let mut files = self.backups.iter().flat_map(|backups| backups.files());
+        let mut files = self.backups.iter().flat_map(Backups::files);
         files.any(|(host, label)| *label.id == *id && cx.reserved_on(host).is_some())
     }
 

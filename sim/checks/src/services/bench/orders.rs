@@ -130,7 +130,7 @@ impl Bench {
     /// Applies a change with `force`.
     pub fn change(&mut self, change: Change) -> Checked<Changed> {
         match self.order(forced(change))? {
-            Reply::Changed(changed) => Ok(changed),
+            Reply::Changed(changed) => Ok(*changed),
             other => Err(format!("a change is answered with {other:?}")),
         }
     }

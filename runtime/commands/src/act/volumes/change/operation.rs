@@ -187,7 +187,7 @@ impl Changer<'_, '_, '_> {
             id: Some(order.id.to_string()),
             wait_seconds: Some(seconds(steps.timeout)),
         };
-        self.operate(&change, order, |this| {
+        self.operate(&change, &order, |this| {
             this.move_client_side(volume, &agent, steps)
         })
     }
@@ -217,7 +217,7 @@ impl Changer<'_, '_, '_> {
             id: Some(order.id.to_string()),
             wait_seconds: Some(seconds(steps.timeout)),
         };
-        self.operate(&change, order, needs_upgrade)
+        self.operate(&change, &order, needs_upgrade)
     }
 
     pub fn import(&mut self, name: &str, flags: &Import) -> Result<(), Failure> {
@@ -244,7 +244,7 @@ impl Changer<'_, '_, '_> {
             id: Some(order.id.to_string()),
             wait_seconds: Some(seconds(steps.timeout)),
         };
-        self.operate(&change, order, needs_upgrade)
+        self.operate(&change, &order, needs_upgrade)
     }
 
     pub fn convert(&mut self, flags: &Convert) -> Result<(), Failure> {
@@ -274,7 +274,7 @@ impl Changer<'_, '_, '_> {
             id: Some(order.id.to_string()),
             wait_seconds: Some(seconds(steps.timeout)),
         };
-        self.operate(&change, order, needs_upgrade)
+        self.operate(&change, &order, needs_upgrade)
     }
 
     pub fn restore(
@@ -304,7 +304,7 @@ impl Changer<'_, '_, '_> {
             id: Some(order.id.to_string()),
             wait_seconds: Some(seconds(steps.timeout)),
         };
-        self.operate(&change, order, |this| match choices.file {
+        self.operate(&change, &order, |this| match choices.file {
             _ if this.is_named => needs_upgrade(this),
             Some(file) => this.restore_file_client_side(app, file, choices, steps),
             None => this.restore_backup_client_side(app, choices, steps),
@@ -316,7 +316,7 @@ impl Changer<'_, '_, '_> {
     fn operate(
         &mut self,
         change: &Change,
-        order: Order<'_>,
+        order: &Order<'_>,
         client_side: impl FnOnce(&mut Self) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         // Such a scheduler runs 0.3.0, and may refuse an unknown path for lack of a permission.

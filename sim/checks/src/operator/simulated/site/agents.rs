@@ -14,7 +14,7 @@ use tepui_core::time::{Time, Wall};
 use tepui_services::{
     AgentCall, AgentError, AgentErrorKind, AgentJobs, AgentRequest, AgentResponse, BackupCommand,
     BackupCopy, BackupJob, BackupLabel, BackupRequest, Export, GroupVolume, JobEffect, Request,
-    StoredBackup, Transfer, TransferStep, VolumeSet,
+    Services, StoredBackup, Transfer, TransferStep, VolumeSet,
 };
 
 const CALLS: &str = "site.agents-get-the-right-calls";
@@ -221,11 +221,11 @@ impl SiteOperator {
             services(cx).is_some_and(|one| one.transfers().iter().any(|own| **own == *transfer));
         let is_gone = (cx.leading_master())
             .is_none_or(|one| one.registry().gone().contains_key(&user.agent_id));
-        let is_known = !is_gone
-            && self.rescued_at.is_none()
-            && !(self.was_torn_down && matches!(owner_of_key(key), Owner::App(_)))
-            && !self.rows.is_given_up(key);
-        if is_ordered && is_known && !matches!(transfer.step, TransferStep::ExchangeBack(_)) {
+        let is_unknown = is_gone
+            || self.rescued_at.is_some()
+            || (self.was_torn_down && matches!(owner_of_key(key), Owner::App(_)))
+            || self.rows.is_given_up(key);
+        if is_ordered && !is_unknown && !matches!(transfer.step, TransferStep::ExchangeBack(_)) {
             let found = format!("{} takes {key} while {user:?} uses it", transfer.procedure);
             cx.violate("operations.copies-wait-for-tasks", found);
         }
@@ -426,7 +426,7 @@ impl SiteOperator {
     ) -> Result<(), AgentError> {
         let now = cx.now();
         let owner = owner_of_key(key);
-        let mut volumes = services(cx).into_iter().flat_map(|one| one.named_volumes());
+        let mut volumes = services(cx).into_iter().flat_map(Services::named_volumes);
         let view = volumes.find(|one| one.key.as_deref() == Some(key));
         let backup = view.and_then(|one| GroupVolume::of(&one.definition?.app).backup);
         let app = backup.and_then(|one| one.app).map(|id| owner_of(&id));
@@ -497,7 +497,7 @@ impl SiteOperator {
             Work::Restore { .. } => Some(&*copy.backup.as_ref()?.label.id),
             _ => Some(&*copy.replaced.as_ref()?.key),
         });
-        let mut volumes = services(cx).into_iter().flat_map(|one| one.volumes());
+        let mut volumes = services(cx).into_iter().flat_map(Services::volumes);
         let spare = volumes.find(|view| view.key == transfer.spare.key);
         let is_unsized = spare.map(|view| view.definition.app.is_unsized_volume());
         if planned != Some(origin)

@@ -6,6 +6,7 @@ use super::super::observe::volume_id;
 use super::agents::FOREIGN_BACKUP;
 use super::has_volume;
 use super::host_work::is_movable;
+use super::tasks::Running;
 use super::tracked::Harm;
 use super::view::{BACKUP_EVERY, owner_of, owner_of_key};
 use super::{Context, LOOK_EVERY, SiteOperator};
@@ -13,6 +14,7 @@ use crate::operator::model::{CopyRow, CopyState, Owner, SiteView, Storage, Verdi
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tepui_core::procedure::Phase;
+use tepui_core::resources::Scalar;
 use tepui_services::{PathId, Retention, Services, VolumeState};
 
 /// The scheduler finds a host for backups within this time after its return.
@@ -246,7 +248,7 @@ impl SiteOperator {
                 .and_then(|home| Some((&home.key, home.host.as_ref()?)))
             else {
                 // The name of a wiped volume is free once no task can mount the old data.
-                let mut users = self.processes.values().flat_map(|one| one.keys());
+                let mut users = self.processes.values().flat_map(Running::keys);
                 if !users.any(|key| owner_of_key(key) == owner) {
                     let volume = name.clone();
                     due.push(Duty::Open { volume });
@@ -258,7 +260,7 @@ impl SiteOperator {
                 .filter(|item| item.kind.volume().is_some() && volume_id(item) == Some(key));
             let milli: i64 = own
                 .filter_map(|item| item.value.scalar())
-                .map(|size| size.milli())
+                .map(Scalar::milli)
                 .sum();
             if spec
                 .size_mib
@@ -303,7 +305,7 @@ impl SiteOperator {
         let deletions = leader.pending_deletions();
         // Tasks do not record which copy they mount.
         let may_be_mounted = |key: &str| {
-            let mut used = self.processes.values().flat_map(|one| one.keys());
+            let mut used = self.processes.values().flat_map(Running::keys);
             used.any(|own| {
                 owner_of_key(own) == owner_of_key(key)
                     && (own == key || !self.directory.open.contains_key(own))

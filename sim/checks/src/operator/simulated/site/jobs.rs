@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::ids::{AgentId, TaskId};
+use tepui_core::master::MasterNode;
 use tepui_core::message::directives::Directives;
 use tepui_core::model::{ClaimStatus, VolumeDirectory};
 use tepui_core::resources::Scalar;
@@ -202,7 +203,7 @@ impl MountingJobs {
 
     fn observe(&mut self, cx: &Context<'_>) {
         let now = cx.now();
-        let registry = cx.leading_master().map(|master| master.registry());
+        let registry = cx.leading_master().map(MasterNode::registry);
         let record = registry.and_then(|registry| registry.schedulers().get(super::LOGIC));
         if let Some(record) = record {
             let entry = record.entries().get(VolumeDirectory::KEY);

@@ -101,7 +101,7 @@ enum Wake {
     Call(u64, u64),
     Blow(String, Phase),
     /// A client repeats a start whose outcome is unknown.
-    Repeat(Call),
+    Repeat(Box<Call>),
 }
 
 #[derive(Debug)]
@@ -448,7 +448,7 @@ impl Users for SiteOperator {
             Some(Wake::Order) => verdict = self.give_next(cx),
             Some(Wake::Call(term, id)) => self.complete_call(cx, term, id),
             Some(Wake::Blow(id, phase)) => self.strike(cx, &id, phase),
-            Some(Wake::Repeat(call)) => self.send_call(cx, call),
+            Some(Wake::Repeat(call)) => self.send_call(cx, *call),
         }
         enforce(cx, verdict);
     }
@@ -480,7 +480,7 @@ impl Users for SiteOperator {
             _ => {
                 // The order has what the masters reported before the fault.
                 one.spoil();
-                self.wake_after(cx, Duration::from_secs(1), Wake::Repeat(call));
+                self.wake_after(cx, Duration::from_secs(1), Wake::Repeat(Box::new(call)));
             }
         }
     }
