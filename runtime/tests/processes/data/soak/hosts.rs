@@ -29,9 +29,7 @@ impl Soak {
 
     pub(super) fn change_cluster(&mut self, order: &Order) -> bool {
         match order {
-            Order::Drain { agent_id } => {
-                return self.command(&["drain", agent_id, "--timeout=20s"]);
-            }
+            Order::Drain { agent_id } => return self.command(&["drain", agent_id]),
             Order::Deactivate { agent_id } => return self.command(&["deactivate", agent_id]),
             Order::Reactivate { agent_id } => self.reactivate(agent_id),
             Order::MarkGone { agent_id } => return self.command(&["mark-gone", agent_id]),
