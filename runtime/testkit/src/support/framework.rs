@@ -136,7 +136,8 @@ impl Framework {
     /// Launches `tasks` on the next suitable offer. The offer's agent id is filled into each task,
     /// so the caller need not set it.
     pub fn launch(&mut self, tasks: &[Value]) {
-        let offer = self.offer_for(&tasks.iter().collect::<Vec<_>>());
+        let executors = tasks.iter().filter_map(|task| task.get("executor"));
+        let offer = self.offer_for(&tasks.iter().chain(executors).collect::<Vec<_>>());
         let tasks = on_agent(&offer, tasks);
         let launch = json!({ "type": "LAUNCH", "launch": { "task_infos": tasks } });
         self.accept(&offer, &json!([launch]));

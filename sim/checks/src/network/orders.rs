@@ -69,6 +69,8 @@ struct Run {
     has_right_records: bool,
     has_passed: bool,
     skips_self_check: bool,
+    /// The account that the scheduler had recorded when the job selected the CA.
+    thumbprint: String,
     /// The certificate that the job has read last.
     read: Option<Issued>,
     /// When the start of the order was sent to the scheduler, while the domain was published.
@@ -261,7 +263,10 @@ impl Promises {
                 run.read = world.secrets.get(domain).cloned();
                 run.has_news = false;
             }
-            Call::SelectCa(acme) => run.skips_self_check = acme.skips_self_check,
+            Call::SelectCa(acme) => {
+                run.skips_self_check = acme.skips_self_check;
+                run.thumbprint.clone_from(&acme.thumbprint);
+            }
             Call::Change(Change::Step { domain, step, .. }) => {
                 let history = self.histories.entry(domain.clone()).or_default();
                 if *step == OrderStep::Started {
@@ -372,6 +377,10 @@ impl Promises {
                     history.limited_until = now + wait;
                     run.has_news = true;
                 }
+            }
+            // An enrollment stores its key before the scheduler records the new account.
+            (Job::Attempt(_), _, Ok(Reply::Thumbprint(thumbprint))) => {
+                run.is_outdated |= *thumbprint != run.thumbprint;
             }
             (_, _, Ok(Reply::Order(state))) => {
                 run.polls_at = now + state.retry_after.unwrap_or_default();

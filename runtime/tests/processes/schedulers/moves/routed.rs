@@ -33,8 +33,9 @@ fn a_plain_drain_moves_published_apps_first() {
 
     let preview = says(&site, &["drain", &first, "--dry-run"]);
     assert!(preview.contains("instances of /web are moved"), "{preview}");
-    let (_, rehearsal, _) = run(&site, &["rehearse", "--drain", &first, "--runs=1"]);
-    assert!(rehearsal.contains("tries to move /web"), "{rehearsal}");
+    // All four instances are on this agent, so a drain that only stops them would go wrong.
+    let rehearse = ["rehearse", "--drain", &first, "--healthy-after=0s"];
+    says(&site, &[&rehearse[..], &["--runs=1", "--at-least=/worker=0"]].concat());
 
     let (code, out, errors) = without_gap(&site, api, &["drain", &first, "--yes", "--wait"]);
     assert!(code == 0 && out.contains("is drained"), "{out}{errors}");
