@@ -16,7 +16,7 @@ use clap::Args;
 use std::time::Duration;
 use tepui_api::act::operations::removal::Member;
 use tepui_api::act::{Act, Preview};
-use tepui_core::procedure::Kind;
+use tepui_core::procedure::{Kind, Outcome, Phase};
 use tepui_security::api::{self, Whoami};
 
 /// Flags of `tepui hosts remove` and `tepui hosts replace`.
@@ -106,7 +106,14 @@ pub fn remove(
         timeout: Some(flags.timeout),
     };
     if let (_, Some(mut follower)) = confirmed.start(session)? {
-        follower.finish(session)?;
+        let row = follower.wait(session, &|_| false)?;
+        let is_refused = row.is_in(Phase::RemovingMaster) && row.has_outcome(Outcome::Failed);
+        follower.judged(session, row).map_err(|mut failure| {
+            if is_refused {
+                failure.code = code::REFUSED;
+            }
+            failure
+        })?;
     }
     Ok(Some(machine))
 }

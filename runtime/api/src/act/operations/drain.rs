@@ -1,6 +1,8 @@
 //! Plans and describes a drain in which the schedulers go first.
 
-use super::{Plan, PlanFacts, PlannedAction, Surveyor, TIMEOUT_DEFAULT, some_of};
+use super::{
+    Plan, PlanFacts, PlannedAction, Surveyor, TIMEOUT_DEFAULT, some_of, without_scheduler,
+};
 use crate::act::preview::fingerprint;
 use crate::act::{Act, Preview};
 use crate::answer::Refusal;
@@ -52,11 +54,13 @@ pub(super) fn plan(act: &Act, facts: &PlanFacts, survey: Surveyor<'_>) -> Result
     let timeout = timeout.map(Duration::from_secs);
     let stops = STOPS_TIMEOUT.saturating_add(config.max_grace_period.unwrap_or_default());
     let mut moved = BTreeSet::new();
+    let mut absent_scheduler = None;
     // A drain is possible without a prediction: every app then gets the full time.
     let survey = survey();
     let (preview, method, timeout) = if *start_first {
         let outlook = outlook(survey, &agents);
         moved.extend(outlook.moved.iter().map(|(_, app)| app.clone()));
+        absent_scheduler.clone_from(&outlook.absent_scheduler);
         let moves_timeout = timeout.unwrap_or(TIMEOUT_DEFAULT);
         let method = DrainMethod::StartFirst { moves_timeout };
         (
@@ -79,6 +83,9 @@ pub(super) fn plan(act: &Act, facts: &PlanFacts, survey: Surveyor<'_>) -> Result
     };
     if let Some(id) = facts.running(&is_same) {
         return Ok(Plan::continuing(preview, id));
+    }
+    if let Some(name) = absent_scheduler {
+        return Err(without_scheduler(&name));
     }
     let order = HostOrder::Drain(DrainOrder {
         agents,

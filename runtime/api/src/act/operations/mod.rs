@@ -13,6 +13,7 @@ use super::preview::fingerprint;
 use super::{Act, Preview};
 use crate::answer::{Context, Given, Need, Refusal, Stop};
 use crate::link;
+use crate::query;
 use crate::routes::act::ActDone;
 use crate::schedulers::{Api, Connection};
 use removal::{HostAgents, Member};
@@ -259,6 +260,14 @@ fn some_of<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
         0 => text,
         more => format!("{text} and {more} more"),
     }
+}
+
+/// The refusal to move tasks while their scheduler, which has this name, is away.
+fn without_scheduler(name: &str) -> Refusal {
+    Refusal::Rejected(format!(
+        "The scheduler {} is disconnected. Check that one of its instances is running.",
+        query::start(name, 80)
+    ))
 }
 
 #[cfg(test)]

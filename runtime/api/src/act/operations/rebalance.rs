@@ -1,6 +1,6 @@
 //! Plans and describes a rebalance.
 
-use super::{Plan, PlannedAction, TIMEOUT_DEFAULT, agents_page};
+use super::{Plan, PlannedAction, TIMEOUT_DEFAULT, agents_page, without_scheduler};
 use crate::act::preview::{fingerprint, roughly};
 use crate::act::{Act, Preview};
 use crate::answer::Refusal;
@@ -94,10 +94,7 @@ pub fn of_survey(act: &Act, survey: &Survey) -> Result<Plan, Refusal> {
 fn refusal(why: &NoRebalance, id: &str) -> Refusal {
     let see = command(["why", id]);
     match why {
-        NoRebalance::AbsentScheduler(name) => Refusal::Rejected(format!(
-            "The scheduler {} is disconnected. Check that one of its instances is running.",
-            start(name, 80)
-        )),
+        NoRebalance::AbsentScheduler(name) => without_scheduler(name),
         NoRebalance::UnknownApp => Refusal::NotFound(
             format!("There is no app {id}."),
             String::from("`tepui apps` lists them."),

@@ -35,7 +35,10 @@ fn a_plain_drain_moves_published_apps_first() {
     assert!(preview.contains("instances of /web are moved"), "{preview}");
     // All four instances are on this agent, so a drain that only stops them would go wrong.
     let rehearse = ["rehearse", "--drain", &first, "--healthy-after=0s"];
-    says(&site, &[&rehearse[..], &["--runs=1", "--at-least=/worker=0"]].concat());
+    says(
+        &site,
+        &[&rehearse[..], &["--runs=1", "--at-least=/worker=0"]].concat(),
+    );
 
     let (code, out, errors) = without_gap(&site, api, &["drain", &first, "--yes", "--wait"]);
     assert!(code == 0 && out.contains("is drained"), "{out}{errors}");
@@ -84,6 +87,19 @@ fn a_drain_without_the_scheduler_warns_and_continues() {
     (site.masters[0].api).until("/tepui/v1/apps", "the scheduler is found", |_| true);
     says(&site, &["run", &file(&site, &published("web", 1))]);
     drop(service);
+
+    crate::support::until("the masters miss the scheduler", || {
+        let (code, _, errors) = run(&site, &["drain", &agent, "--start-first", "--dry-run"]);
+        (code == 1 && errors.contains("is disconnected")).then_some(())
+    });
+    assert_eq!(
+        run(&site, &["drain", &agent, "--start-first", "--yes"]).0,
+        1
+    );
+    assert_eq!(
+        says(&site, &["agents", "--state=deactivated", "--json"]),
+        ""
+    );
 
     let (code, _, errors) = run(&site, &["drain", &agent, "--yes"]);
     assert!(code == 0 && errors.contains("can fail"), "{errors}");
