@@ -8,6 +8,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
+use core::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 // All masters must use the same limits.
@@ -123,7 +124,7 @@ pub struct Authority {
 /// A host that has joined.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Host {
-    /// The IP addresses and DNS names in the host's certificate. The first is the display name.
+    /// The IP addresses and DNS names in the host's certificate. The first is its address.
     pub names: Vec<String>,
     /// The id of the master on this host, if there is one.
     pub master: Option<MasterId>,
@@ -135,6 +136,16 @@ pub struct Host {
     pub joined: Wall,
     /// When the host was revoked. A revocation cannot be undone.
     pub revoked: Option<Wall>,
+}
+
+impl Host {
+    /// The name that the host asks for: its first DNS name. If several hosts that are not revoked
+    /// ask for the same one, users know them by their addresses.
+    #[must_use]
+    pub fn wanted_name(&self) -> Option<&str> {
+        let is_name = |name: &&str| name.parse::<IpAddr>().is_err() && *name != "localhost";
+        self.names.iter().map(String::as_str).find(is_name)
+    }
 }
 
 /// The account of a person or a program: its permissions, and its password if it has one.

@@ -63,6 +63,18 @@ impl Procedures {
         agents
     }
 
+    /// The agents whose loss ends a running procedure.
+    pub fn needed_agents(&self) -> BTreeSet<AgentId> {
+        let mut agents = BTreeSet::new();
+        for record in self.before_swap().filter(|one| one.common.is_running()) {
+            agents.insert(record.target.clone());
+            if record.reads_sources() {
+                agents.extend(record.sources().map(|source| source.agent.id.clone()));
+            }
+        }
+        agents
+    }
+
     /// The work that agents have to do now.
     pub(super) fn current_transfers(&self, view: View<'_>) -> Vec<Arc<Transfer>> {
         let mut transfers = Vec::new();

@@ -316,6 +316,26 @@ fn a_lost_host_undoes_each_phase() {
 }
 
 #[test]
+fn a_copy_does_not_wait_for_a_host_that_the_master_has_lost() {
+    use tepui_core::scheduler::Event::{Failure, Reconciled};
+    for (index, was_subscribed) in [(0, true), (1, true), (0, false), (1, false)] {
+        let (mut host, _) = moving(Phase::Copying);
+        host.run(3);
+        host.lose(index, TaskState::Unreachable);
+        let failure = Failure {
+            agent_id: host.machines[index].agent_id.clone(),
+            executor_id: None,
+            status: None,
+        };
+        let event = if was_subscribed { failure } else { Reconciled };
+        host.bench.event(&event);
+        host.run(2);
+        let end = host.procedure().end.expect("it has ended");
+        assert!(end.text.contains("has left the cluster"), "{end:?}");
+    }
+}
+
+#[test]
 fn a_volume_that_is_set_aside_during_its_copy_is_not_swapped() {
     let (mut host, source) = moving(Phase::Copying);
     let copy = host.bench.services.transfers().remove(0);

@@ -32,6 +32,8 @@ pub enum Input<'a> {
     Elected,
     /// The master has lost this agent.
     AgentLost(&'a AgentId),
+    /// A procedure needs this agent, which may be lost.
+    Probe(&'a AgentId),
     /// The scheduler has subscribed to a master.
     Subscribed,
     /// Offers have arrived, and no task was placed on them yet.
@@ -300,6 +302,7 @@ impl Volumes {
             },
             Input::Elected => self.merge_records_of_earlier_release(turn),
             Input::AgentLost(agent_id) => self.probe_host_of_named_volumes(agent_id, turn),
+            Input::Probe(agent_id) => self.probe_host(agent_id, turn),
             Input::Subscribed => self.forget_sent_deletions(),
             Input::Offers(offers) => self.review_reservations(offers, turn),
             Input::Placing => self.create_spares(turn),

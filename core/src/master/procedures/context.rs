@@ -140,8 +140,18 @@ impl<'a> Context<'a> {
         };
         let hosts = &self.registry.access().hosts;
         let host = info.host.and_then(|host| hosts.get(&HostId(host)));
-        let name = host.and_then(|host| host.names.first());
-        name.unwrap_or(&info.hostname).clone()
+        if let Some(name) = host.and_then(|host| host.wanted_name()) {
+            // The first comparison saves parsing the names of all hosts.
+            let mut namesakes = hosts.values().filter(|host| {
+                host.names.iter().any(|own| own == name)
+                    && host.wanted_name() == Some(name)
+                    && host.revoked.is_none()
+            });
+            if namesakes.nth(1).is_none() {
+                return name.into();
+            }
+        }
+        info.hostname.clone()
     }
 
     /// Stores a change of an agent, unless another one is in flight. The caller repeats this until

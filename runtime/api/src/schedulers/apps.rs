@@ -419,6 +419,8 @@ report! {
         pub failing: Option<Vec<String>> => "failing" if some,
         pub volume_alerts: Option<Vec<VolumeAlert>> => "volumeAlerts" if some,
         pub data_warnings: Option<Vec<DataWarning>> => "dataWarnings" if some,
+        /// Listed apart, because release 0.3.0 raises an alarm for each of the `data_warnings`.
+        pub data_notes: Option<Vec<DataWarning>> => "dataNotes" if some,
         pub routing_alerts: Option<Vec<RoutingAlert>> => "routingAlerts" if some,
     }
 }
@@ -458,6 +460,7 @@ pub(crate) fn apps_with_alerts(
         },
         volume_alerts: at_most(ALERTS_MAX, tepui.volume_alerts),
         data_warnings: at_most(ALERTS_MAX, tepui.data_warnings),
+        data_notes: at_most(ALERTS_MAX, tepui.data_notes),
         routing_alerts: at_most(ALERTS_MAX, tepui.routing_alerts),
         balancers: None,
         named_volumes: Vec::new(),

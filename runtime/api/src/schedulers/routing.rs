@@ -193,7 +193,8 @@ impl AppsWithAlerts {
     /// Adds the problems and hints of this list to the overview. The list must be the scheduler's
     /// response to [`super::TROUBLED_APPS`].
     pub fn report(&self, view: &mut Overview, now: Moment) {
-        self.rows.report_data(&self.data_warnings, view);
+        self.rows
+            .report_data(&self.data_warnings, &self.data_notes, view);
         self.rows.report_volumes(&self.volume_alerts, view);
         self.rows.report(view, now);
         view.faults

@@ -50,6 +50,7 @@ pub struct Survey {
     pub apps: Option<Rows<App>>,
     pub volume_alerts: Vec<VolumeAlert>,
     pub data_warnings: Vec<DataWarning>,
+    pub data_notes: Vec<DataWarning>,
     pub routing_alerts: Vec<RoutingAlert>,
     pub operations: Vec<OperationRow>,
     /// Only filled in by [`Survey::named`].
@@ -100,6 +101,7 @@ impl Survey {
                 survey.apps = Some(list.rows);
                 survey.volume_alerts = list.volume_alerts;
                 survey.data_warnings = list.data_warnings;
+                survey.data_notes = list.data_notes;
                 survey.routing_alerts = list.routing_alerts;
                 if of_apps.has_status(TROUBLED_APPS) {
                     survey.operations = read_operations(&mut to)?;
@@ -144,7 +146,7 @@ impl Survey {
     /// Adds the problems of apps and jobs to the overview.
     pub fn report(&self, view: &mut Overview, now: Moment) {
         if let Some(rows) = &self.apps {
-            rows.report_data(&self.data_warnings, view);
+            rows.report_data(&self.data_warnings, &self.data_notes, view);
             rows.report_volumes(&self.volume_alerts, view);
             rows.report(view, now);
             view.faults
@@ -275,9 +277,13 @@ impl Rows<App> {
         fault
     }
 
-    /// Adds a fault to the overview for each data warning that the scheduler returned with this
-    /// list.
-    pub fn report_data(&self, warnings: &[DataWarning], view: &mut Overview) {
+    /// Adds the data warnings and notes that the scheduler returned with this list to the overview.
+    pub fn report_data(
+        &self,
+        warnings: &[DataWarning],
+        notes: &[DataWarning],
+        view: &mut Overview,
+    ) {
         for (id, severity, which) in [
             (DATA_UNAVAILABLE, Severity::Critical, "waiting for data"),
             (
@@ -288,8 +294,11 @@ impl Rows<App> {
             (BACKUP_PROBLEM, Severity::Warning, "without a recent backup"),
             (VOLUME_REPLACED, Severity::Warning, "with a replaced volume"),
         ] {
-            let warnings = warnings.iter().filter(|one| one.condition() == id);
-            let found = warnings.map(|warning| {
+            let own = match id {
+                VOLUME_REPLACED => Vec::from_iter(notes),
+                _ => Vec::from_iter(warnings.iter().filter(|one| one.condition() == id)),
+            };
+            let found = own.into_iter().map(|warning| {
                 let fault = Fault::warning(id, "", &["apps"]);
                 let mut fault = self.about_data(fault, &warning.app, warning.named);
                 let kind = if warning.named { "Volume" } else { "App" };

@@ -3,7 +3,6 @@
 use super::named_volumes::{COPIES_MAX, NamedVolume};
 use super::report::report;
 use super::{App, Call, Connection, RoutingAlert, Rows, Stop, storage};
-use crate::faults::notes::VOLUME_REPLACED;
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -133,9 +132,6 @@ report! {
         /// Whether the problem is that backups are not made.
         #[serde(default)]
         pub backups: bool => "backups",
-        /// Whether nothing is wrong, and a replaced volume only waits for a decision.
-        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-        pub note: bool => "note" if set,
         pub since: Moment => "since",
         pub text: String => "text",
     }
@@ -145,9 +141,6 @@ impl DataWarning {
     /// The id of the fault that reports this warning.
     #[must_use]
     pub const fn condition(&self) -> &'static str {
-        if self.note {
-            return VOLUME_REPLACED;
-        }
         match (self.critical, self.backups) {
             (true, _) => DATA_UNAVAILABLE,
             (false, true) => BACKUP_PROBLEM,
@@ -168,6 +161,9 @@ pub struct AppsWithAlerts {
     /// Warnings about all of the scheduler's apps, and about volumes whose app does not exist.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub data_warnings: Vec<DataWarning>,
+    /// The replaced volumes that wait for a decision. Nothing is wrong with their apps.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub data_notes: Vec<DataWarning>,
     /// Alerts about the cluster network, routes and certificates.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub routing_alerts: Vec<RoutingAlert>,

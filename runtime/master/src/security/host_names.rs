@@ -2,7 +2,6 @@
 
 use super::AccessManager;
 use std::collections::{BTreeMap, HashMap};
-use std::net::IpAddr;
 use std::sync::Arc;
 use tepui_api::model::HostNames;
 use tepui_core::access::{Host, HostId};
@@ -10,23 +9,17 @@ use tepui_core::access::{Host, HostId};
 /// The table of hosts in the access state.
 pub type Hosts = Arc<BTreeMap<HostId, Arc<Host>>>;
 
-/// The name that a host asks for: its first DNS name.
-pub(super) fn wanted_name(host: &Host) -> Option<&str> {
-    let is_name = |name: &&str| name.parse::<IpAddr>().is_err() && *name != "localhost";
-    host.names.iter().map(String::as_str).find(is_name)
-}
-
 /// A name that several hosts ask for identifies none of them, so none of them gets it. Revoked
 /// hosts do not count, so that a replacement can take over a name.
 fn derive(hosts: &Hosts) -> HostNames {
     let mut users: HashMap<&str, usize> = HashMap::new();
     let current = hosts.values().filter(|host| host.revoked.is_none());
-    for name in current.filter_map(|host| wanted_name(host)) {
+    for name in current.filter_map(|host| host.wanted_name()) {
         *users.entry(name).or_default() += 1;
     }
     let mut names = HostNames::default();
     for (id, host) in hosts.iter() {
-        let Some(name) = wanted_name(host) else {
+        let Some(name) = host.wanted_name() else {
             continue;
         };
         if users.get(name).is_some_and(|count| *count > 1) {

@@ -2,7 +2,6 @@
 //! a master.
 
 use super::authenticator::check_token;
-use super::host_names::wanted_name;
 use super::hosts::{self, canonical};
 use super::routes::{Outcome, SecurityRequest, conflict, invalid};
 use std::net::IpAddr;
@@ -71,7 +70,7 @@ async fn check_new_names(call: &SecurityRequest, update: &UpdateHost, new: &[Str
 
 fn check_name_is_free(call: &SecurityRequest, id: HostId, name: &str) -> Outcome {
     let mut others = call.access.hosts.iter().filter(|(other, _)| **other != id);
-    let has_name = |host: &Host| host.revoked.is_none() && wanted_name(host) == Some(name);
+    let has_name = |host: &Host| host.revoked.is_none() && host.wanted_name() == Some(name);
     match others.find(|(_, host)| has_name(host)) {
         Some((other, _)) => Err(conflict(format!(
             "Host {other} already has the name {name}. Choose another --name."

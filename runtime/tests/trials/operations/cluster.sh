@@ -60,7 +60,7 @@ install_on() {
 # join_as HOST ROLE [FLAGS]
 join_as() {
   local line
-  line=$(tepui token create --join "$2" | grep -o 'tepui join .*')
+  line=$(tepui token create --join "$2" 2>/dev/null | grep -o 'tepui join .*')
   quietly on "$1" "timeout $wait_limit $line $settings ${3:-}"
 }
 
@@ -77,7 +77,7 @@ make_cluster() {
   token=$(on 1 'tepui principal add ana --may admin' 2>/dev/null)
   echo "Authorization: Bearer $token" >authorization
   on 1 cat /var/lib/tepui/node/security/authority.crt >authority.crt
-  tepui login 10.77.0.1:5050,10.77.0.2:5050,10.77.0.3:5050 --name trial <<<"$token"
+  quietly tepui login 10.77.0.1:5050,10.77.0.2:5050,10.77.0.3:5050 --name trial <<<"$token"
   for host in 2 3; do join_as $host master; done
   eventually masters_answer
   eventually is_well
@@ -88,6 +88,9 @@ make_cluster() {
 make_database() {
   PGPASSWORD=$(cat /proc/sys/kernel/random/uuid)
   export PGPASSWORD
+  # The writer must notice a power cut. These settings belong to the trial's network namespace.
+  echo 2 >/proc/sys/net/ipv4/tcp_keepalive_time
+  echo 1 >/proc/sys/net/ipv4/tcp_keepalive_intvl
   printf %s "$PGPASSWORD" | quietly tepui secret set shop/db
   quietly tepui run "$lost_host/db.yaml"
   eventually sql 'CREATE TABLE IF NOT EXISTS orders

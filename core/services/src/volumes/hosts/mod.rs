@@ -153,10 +153,15 @@ impl Volumes {
         let statuses = apps.named.statuses().values();
         let mut sites = statuses.filter_map(|status| status.site.as_ref());
         if sites.any(|site| site.agent.id == *agent_id) {
-            let probe = self.hosts.probe(agent_id, apps.term);
-            let tasks = alloc::vec![(probe, Some(agent_id.clone()))];
-            turn.step.call(Call::Reconcile { tasks });
+            self.probe_host(agent_id, turn);
         }
+    }
+
+    /// Queries the state of one agent, once.
+    pub(super) fn probe_host(&mut self, agent_id: &AgentId, turn: &mut Turn<'_>) {
+        let probe = self.hosts.probe(agent_id, turn.apps().term);
+        let tasks = alloc::vec![(probe, Some(agent_id.clone()))];
+        turn.step.call(Call::Reconcile { tasks });
     }
 
     /// Handles the master's answer to a probe: a made-up task that was reconciled to learn the

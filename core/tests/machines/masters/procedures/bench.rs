@@ -102,7 +102,7 @@ impl Bench {
     /// Records the first agent's host, with a master.
     pub fn join_host(&mut self, master: MasterId) {
         let host = Host {
-            names: vec!["host-0".into()],
+            names: vec!["10.0.0.1".into(), "host-0".into()],
             master: Some(master),
             key: Bytes::default(),
             authority: 1,

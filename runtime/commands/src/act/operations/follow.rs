@@ -247,7 +247,14 @@ impl Follower {
             return self.left(why);
         }
         match self.wait(session, &|_| false) {
-            Ok(row) => advised(why, &plain(row.latest())),
+            Ok(row) => {
+                // A scheduler's result begins in lower case, as errors do.
+                let mut result = plain(row.latest()).into_owned();
+                if let Some(first) = result.get_mut(..1) {
+                    first.make_ascii_uppercase();
+                }
+                advised(why, &result)
+            }
             Err(_) => self.left(why),
         }
     }

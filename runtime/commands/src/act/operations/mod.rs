@@ -5,10 +5,10 @@ pub mod follow;
 use super::service::{after, done};
 use super::{Consent, approve};
 use crate::contexts::To;
-use crate::failure::Failure;
+use crate::failure::{Failure, code};
 use crate::list::{Listing, span};
 use crate::session::{Session, encoded};
-use crate::text::plain;
+use crate::text::{command, plain};
 use crate::things::operations::{one, run as list};
 use crate::things::write_json;
 use clap::{Args, Subcommand};
@@ -114,6 +114,18 @@ fn watch(
     Ok(())
 }
 
+/// Replaces the error for an unknown ID, if that is the start of an operation's ID.
+fn advise_whole_id(session: &mut Session<'_, '_>, start: &str, failure: Failure) -> Failure {
+    if failure.code != code::MISSING {
+        return failure;
+    }
+    let Ok(row) = one(session, start) else {
+        return failure;
+    };
+    let cancel = command(&["operations", "cancel", &row.id]);
+    Failure::missing(format!("cancelling requires the whole ID: run `{cancel}`"))
+}
+
 fn cancel(
     session: &mut Session<'_, '_>,
     id: &str,
@@ -122,7 +134,9 @@ fn cancel(
 ) -> Result<(), Failure> {
     // As for other changes, a part of an ID is not enough: it could match another one next time.
     let path = format!("operations/{}", encoded(id));
-    let row: OperationRow = session.view(&path)?;
+    let row: OperationRow = session
+        .view(&path)
+        .map_err(|failure| advise_whole_id(session, id, failure))?;
     let path = path + "/cancel";
     request.framework = row.framework_id.clone().unwrap_or_default();
     request.dry_run = true;

@@ -9,6 +9,7 @@ mod unserved;
 mod wait;
 
 use super::{Consent, agree, description, rehearsal, would};
+use crate::earlier_release;
 use crate::failure::{Failure, code};
 use crate::session::Session;
 use crate::text::command;
@@ -354,10 +355,15 @@ fn send<T: DeserializeOwned>(
     options: ChangeOptions,
 ) -> Result<T, Failure> {
     let answer = session.post("change", &request(change, of, options));
-    answer.map_err(|failure| match failure.code {
-        // This is not a usage error: the scheduler rejected the change.
-        code::USAGE => Failure::new(code::FAILED, failure.message),
-        _ => failure,
+    answer.map_err(|failure| {
+        if let Some(message) = earlier_release::explain_mounts(&json!(change), &failure.message) {
+            return Failure::new(code::FAILED, message);
+        }
+        match failure.code {
+            // This is not a usage error: the scheduler rejected the change.
+            code::USAGE => Failure::new(code::FAILED, failure.message),
+            _ => failure,
+        }
     })
 }
 

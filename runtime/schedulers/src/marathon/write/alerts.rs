@@ -28,11 +28,14 @@ pub fn report(
     }
     alerts.sort_by_key(|alert| !alert.missing);
     alerts.truncate(ALERTS_MAX);
+    let (notes, warnings): (Vec<_>, Vec<_>) = warnings.into_iter().partition(|one| one.is_note);
+    let notes = notes.into_iter().take(ALERTS_MAX);
     let warnings = warnings.into_iter().take(ALERTS_MAX);
     let routing = routing.into_iter().take(ALERTS_MAX);
     AppsReport {
         volume_alerts: Some(alerts),
         data_warnings: Some(warnings.map(data_warning).collect()),
+        data_notes: Some(notes.map(data_warning).collect()),
         routing_alerts: Some(routing.map(routing_alert).collect()),
         ..AppsReport::default()
     }
@@ -44,7 +47,6 @@ fn data_warning(warning: DataWarning) -> api::DataWarning {
         named: warning.app.is_named_volume(),
         critical: warning.is_critical,
         backups: warning.is_about_backups,
-        note: warning.is_note,
         since: warning.since.into(),
         text: warning.text,
     }
@@ -61,4 +63,20 @@ fn routing_alert(alert: RoutingAlert) -> api::RoutingAlert {
         balancer: alert.balancer,
         text: alert.text,
     }
+}
+
+#[test]
+fn a_replaced_volume_is_not_among_the_warnings_that_release_0_3_reads() {
+    let replaced = DataWarning {
+        app: PathId::parse("/db").unwrap(),
+        is_critical: false,
+        is_about_backups: false,
+        is_note: true,
+        since: tepui_core::time::Wall(0),
+        text: String::new(),
+    };
+    let measured = Measurements::default();
+    let written = report(&measured, &[], &[], vec![replaced], Vec::new());
+    assert!(written.data_warnings.unwrap().is_empty());
+    assert_eq!(written.data_notes.unwrap().len(), 1);
 }
