@@ -182,8 +182,17 @@ impl Order {
 
 /// The error of a challenge is more specific than that of the order, which may have none.
 fn why_invalid(of_order: Option<Refusal>, authorizations: Result<Reply, Error>) -> Error {
+    let mut retry_after = None;
     let of_challenge = match authorizations {
         Ok(Reply::Order(state)) => state.authorizations.into_iter().find_map(|one| one.error),
+        // The next order must wait as long as this response asks.
+        Err(error) if error.retry_after().is_some() => {
+            if of_order.is_none() {
+                return error;
+            }
+            retry_after = error.retry_after();
+            None
+        }
         _ => None,
     };
     let Some(refusal) = of_challenge.or(of_order) else {
@@ -192,6 +201,7 @@ fn why_invalid(of_order: Option<Refusal>, authorizations: Result<Reply, Error>) 
     };
     Error::Refused(Refusal {
         is_of_challenge: true,
+        retry_after,
         ..refusal
     })
 }

@@ -28,7 +28,7 @@ const TICK: Duration = Duration::from_secs(15);
 pub struct Watch {
     /// The certificate that `next` is for.
     validity: Option<Validity>,
-    next: Time,
+    pub next: Time,
     failures: u32,
     /// How many certificates in a row the CA has wanted renewed at once.
     urgent_renewals: u32,
@@ -70,18 +70,19 @@ impl Watch {
     }
 
     /// Sets the time of the next request, after one that has returned the CA's `Retry-After`.
-    fn schedule(&mut self, result: &Result<Option<Duration>, Error>, now: Time) {
+    pub fn schedule(&mut self, result: &Result<Option<Duration>, Error>, now: Time) {
         let interval = match result {
             Ok(requested) => {
                 self.failures = 0;
                 requested.unwrap_or(INTERVAL_DEFAULT)
             }
-            Err(error) if error.is_temporary() => {
+            // A window that the scheduler has not recorded may announce a revocation.
+            Err(error) if error.is_temporary() || matches!(error, Error::Rejected(_)) => {
                 let backoff = doubled(INTERVAL_MIN, self.failures, INTERVAL_DEFAULT);
                 self.failures = self.failures.saturating_add(1);
                 backoff.max(error.retry_after().unwrap_or_default())
             }
-            Err(_) => INTERVAL_DEFAULT,
+            Err(error) => INTERVAL_DEFAULT.max(error.retry_after().unwrap_or_default()),
         };
         self.next = now + interval.clamp(INTERVAL_MIN, INTERVAL_MAX);
     }

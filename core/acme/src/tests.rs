@@ -101,6 +101,63 @@ fn an_unrecorded_certificate_of_the_previous_ca_stays_due() {
     }
 }
 
+fn rate_limit(seconds: u64) -> Error {
+    Error::Refused(Refusal {
+        status: Some(429),
+        retry_after: Some(Duration::from_secs(seconds)),
+        ..Refusal::default()
+    })
+}
+
+#[test]
+fn a_rate_limit_counts_even_if_the_order_has_failed_already() {
+    for error in [None, Some(Refusal::default())] {
+        let mut bench = Bench::new(vec![("shop.test".into(), CertificateOrder::default())]);
+        let job = Job::Attempt("shop.test".into());
+        for reply in [
+            Reply::StoredCertificate(None),
+            Reply::Addresses(Ok(vec!["192.0.2.1:80".parse().unwrap()])),
+            Reply::Fetched(vec![Ok(())]),
+            Reply::StoredAccount(Some(String::new())),
+            Reply::StoredCertificate(None),
+            Reply::Done,
+            Reply::Done,
+            Reply::Thumbprint(String::new()),
+            Reply::Order(OrderState {
+                status: OrderStatus::Invalid,
+                error,
+                authorizations: Vec::new(),
+                retry_after: None,
+            }),
+        ] {
+            bench.reply(&job, reply);
+        }
+        let (id, _) = bench.calls[&job];
+        bench.handle(Input::Result(id, Err(rate_limit(300))));
+        let (_, Call::Change(Change::Step { step, .. })) = &bench.calls[&job] else {
+            panic!("{:?}", bench.calls);
+        };
+        let OrderStep::Failed { retry_after, .. } = step else {
+            panic!("{step:?}");
+        };
+        assert_eq!(*retry_after, Some(Duration::from_secs(300)));
+    }
+}
+
+#[test]
+fn the_pause_after_a_failed_review_depends_on_the_cause() {
+    let outdated = Error::Rejected(tepui_services::Error::Invalid(Vec::new()));
+    for (error, seconds) in [
+        (outdated, 60),
+        (rate_limit(300), 6 * 3_600),
+        (rate_limit(9 * 3_600), 9 * 3_600),
+    ] {
+        let mut watch = Watch::default();
+        watch.schedule(&Err(error), Time::ZERO);
+        assert_eq!(watch.next, Time::ZERO + Duration::from_secs(seconds));
+    }
+}
+
 #[test]
 fn the_self_check_names_the_one_wrong_address() {
     use AddressProblem::{Closed, NoRoute};

@@ -186,6 +186,18 @@ fn a_deleted_certificate_is_ordered_again() {
 }
 
 #[test]
+fn a_deleted_certificate_stays_due_until_its_replacement_is_recorded() {
+    let mut bench = published();
+    issue(&mut bench, None);
+    store(&mut bench, &[]);
+    minutes_until_due(&mut bench);
+    step(&mut bench, OrderStep::Started);
+    bench.fail_over();
+    store(&mut bench, &[DOMAIN]);
+    assert_eq!(minutes_until_due(&mut bench), 2);
+}
+
+#[test]
 fn certificates_that_are_due_at_once_cause_no_loop_of_orders() {
     let mut bench = published();
     let renew_at = Some(bench.now.wall);

@@ -6,7 +6,9 @@ use super::orders::{Promises, uncertified};
 use super::requests::{draw_acme, pick};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tepui_acme::{CaCall, Call, CallId, Client, Enrollment, Error, Input, Job, Output, Reply};
+use tepui_acme::{
+    CaCall, Call, CallId, Change, Client, Enrollment, Error, Input, Job, Output, Query, Reply,
+};
 use tepui_core::model::{BalancerHost, HostRef};
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Failure;
@@ -241,10 +243,15 @@ impl Certificates {
         let call = open.call.clone();
         if let Call::Read(query) = call {
             self.promises.observe(leader, &mut self.world);
+            if query == Query::Due {
+                self.promises.on_due_read(leader, now, cx.now());
+            }
             return self.finish(cx, job, Ok(query.answer(leader, now)));
         }
-        if matches!(call, Call::Ca(CaCall::CreateAccount(_))) {
-            self.check_new_account(cx);
+        match &call {
+            Call::Ca(CaCall::CreateAccount(_)) => self.check_new_account(cx),
+            Call::Change(Change::Settings { next, .. }) => self.check_enabling(cx, next),
+            _ => {}
         }
         let session = self.sessions.get_mut(job).expect("the job has started");
         self.promises.on_call(cx, &self.world, job, session, &call);
@@ -298,7 +305,7 @@ impl Certificates {
         if !cx.is_subscribed() {
             return self.promises.on_disturbance();
         }
-        self.promises.on_tick(cx, &self.world);
+        self.promises.on_tick(cx, leader, &self.world);
         self.list_secrets(cx);
         if !cx.is_healed() {
             self.meddle(cx);
@@ -345,6 +352,15 @@ impl Certificates {
                 "{enrollment:?} creates an account beside {:?}",
                 self.world.key
             );
+            cx.violate("network.accounts-are-kept", found);
+        }
+    }
+
+    fn check_enabling(&self, cx: &mut Context<'_>, acme: &Acme) {
+        let enrollment = self.enrolling.as_ref().expect("an operator has asked");
+        if !self.world.has_key_of(acme) || !enrollment.agrees_to_terms {
+            let key = &self.world.key;
+            let found = format!("{enrollment:?} enables {acme:?} with the key {key:?}");
             cx.violate("network.accounts-are-kept", found);
         }
     }

@@ -24,6 +24,9 @@ pub(super) const LINK_LOCAL: IpAddr = IpAddr::V6(Ipv6Addr::new(0xfe80, 0, 0, 0, 
 const LIFETIME_MILLIS: i64 = 6 * 60_000;
 const ASK_RENEWAL_EVERY: Duration = Duration::from_secs(70);
 
+/// The renewal window of a certificate that the CA is about to revoke.
+const PAST: Range<Wall> = Wall(0)..Wall(1);
+
 /// How many temporary failures an order must survive.
 const MISHAPS_MAX: u32 = 3;
 
@@ -79,6 +82,8 @@ pub(super) struct World {
     trouble: u64,
     pub has_renewal_info: bool,
     outage_until: Duration,
+    /// Until then, the CA wants each new certificate renewed at once.
+    revokes_until: Duration,
     serials: u64,
     /// The thumbprints of the accounts that the CAs accept.
     pub accounts: BTreeSet<String>,
@@ -137,6 +142,7 @@ impl World {
             has_renewal_info: rng.chance(1, 2),
             rng,
             outage_until: Duration::ZERO,
+            revokes_until: Duration::ZERO,
             serials: 0,
             accounts: BTreeSet::new(),
             records: BTreeMap::new(),
@@ -195,10 +201,12 @@ impl World {
             }
         }
         for issued in self.secrets.values_mut() {
-            // The CA is about to revoke the certificate.
             if rng.chance(1, 900) {
-                issued.window = Wall(0)..Wall(1);
+                issued.window = PAST;
             }
+        }
+        if rng.chance(1, 900) {
+            self.revokes_until = cx.now() + rng.between(Duration::ZERO, Duration::from_secs(300));
         }
         if rng.chance(self.trouble, 4_000) {
             self.outage_until = cx.now() + rng.between(Duration::ZERO, Duration::from_secs(90));
@@ -448,6 +456,10 @@ impl World {
         let until = Wall(from.0 + LIFETIME_MILLIS);
         let validity = Validity { from, until };
         let start = pick(&mut self.rng, &[35.0, 62.0, 72.0, 92.0]);
+        let mut window = after_percent(validity, start)..after_percent(validity, start + 7.0);
+        if cx.now() < self.revokes_until && !cx.is_healed() {
+            window = PAST;
+        }
         self.serials += 1;
         Issued {
             certificate: Certificate {
@@ -456,7 +468,7 @@ impl World {
             },
             serial: self.serials,
             epoch,
-            window: after_percent(validity, start)..after_percent(validity, start + 7.0),
+            window,
         }
     }
 }

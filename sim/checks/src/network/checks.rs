@@ -137,7 +137,9 @@ impl Checks {
 
     pub fn on_step(&mut self, cx: &mut Context<'_>, leader: &Services, hosts: &[Host]) {
         let views = leader.apps(&PathId::root());
-        self.watch_kills(cx.now(), leader, hosts);
+        if !hosts.is_empty() {
+            self.watch_kills(cx.now(), leader, hosts);
+        }
         self.check_addresses(cx, leader, &views);
         self.check_domains(cx, leader, &views);
     }

@@ -14,9 +14,10 @@
 //! | `domains-have-one-owner` | after each step of the leader |
 //! | `orders-are-checked` | at each order: the domain is published, and has passed the self-check |
 //! | `orders-are-needed` | at each order: the domain has no certificate, or that is due |
-//! | `orders-back-off` | at each order that follows a failed one |
+//! | `orders-back-off` | at each order or self-check after a failure, and each urgent renewal |
 //! | `retry-after-is-respected` | at each request to the CA |
 //! | `orders-complete` | when an order ends: only a failure that lasts keeps it from its secret |
+//! | `order-failures-are-reported` | when an order fails, and while a self-check does |
 //! | `orders-are-bounded` | all the time: their number and their duration |
 //! | `orders-are-timely` | every second: orders, retries and renewals start by their deadline |
 //! | `accounts-are-kept` | when ACME is enabled: an account is reused, and its key is stored |

@@ -103,7 +103,7 @@ fn first(id: &PathId) -> App {
 }
 
 /// A version that needs new tasks. Sometimes it leaves the network.
-fn rebuilt(mut app: App, rng: &mut Rng) -> App {
+fn rebuilt(mut app: App, has_network: bool, rng: &mut Rng) -> App {
     app.env.insert("BUILD".into(), rng.next_u64().to_string());
     app.ports = vec![Port {
         name: Some(app.readiness_checks[0].port_name.clone()),
@@ -112,7 +112,7 @@ fn rebuilt(mut app: App, rng: &mut Rng) -> App {
         ..Port::default()
     }];
     app.network = Network::cluster();
-    if rng.chance(1, 8) {
+    if !has_network || rng.chance(1, 8) {
         app.network = Network::Host;
         app.routing.allowed.clear();
         app.routing.is_open = false;
@@ -137,8 +137,13 @@ fn put(app: App) -> Request {
 
 /// The request that enables the network, or that publishes this many further domains, if that is
 /// still to be done.
-pub(super) fn setup(leader: &Services, domains: u32, rng: &mut Rng) -> Option<Request> {
-    if leader.network().settings().is_none() {
+pub(super) fn setup(
+    leader: &Services,
+    has_network: bool,
+    domains: u32,
+    rng: &mut Rng,
+) -> Option<Request> {
+    if has_network && leader.network().settings().is_none() {
         return Some(Request::Routing(RoutingRequest::SetNetwork(Some(
             settings(rng),
         ))));
@@ -147,7 +152,7 @@ pub(super) fn setup(leader: &Services, domains: u32, rng: &mut Rng) -> Option<Re
     if domains == 0 || leader.app(&id).is_some() {
         return None;
     }
-    let mut app = rebuilt(first(&id), rng);
+    let mut app = rebuilt(first(&id), has_network, rng);
     for number in 0..domains {
         let site = Site {
             domain: format!("site-{number}.example"),
@@ -164,13 +169,14 @@ pub(super) fn setup(leader: &Services, domains: u32, rng: &mut Rng) -> Option<Re
 
 /// A random request. `None` if the chosen kind has nothing to act on.
 pub(super) fn draw(leader: &Services, rng: &mut Rng) -> Option<Request> {
+    let has_network = leader.network().settings().is_some();
     let id = path(pick(rng, &IDS));
     let Some(view) = leader.app(&id) else {
-        return Some(put(rebuilt(first(&id), rng)));
+        return Some(put(rebuilt(first(&id), has_network, rng)));
     };
     let mut app = App::clone(&view.definition.app);
     Some(match rng.below(14) {
-        0..=2 => put(rebuilt(app, rng)),
+        0..=2 => put(rebuilt(app, has_network, rng)),
         3..=7 => {
             app.routing = draw_routing(rng, app.network.is_cluster());
             put(app)
@@ -188,6 +194,7 @@ pub(super) fn draw(leader: &Services, rng: &mut Rng) -> Option<Request> {
             let open = leader.deployments().into_iter().next()?;
             forced(Change::Rollback(open.deployment.id.clone()))
         }
+        _ if !has_network => return None,
         12 => Request::Routing(RoutingRequest::SetNetwork(Some(settings(rng)))),
         _ => {
             let subnets = Vec::from_iter(settings(rng).host_subnets());

@@ -33,6 +33,8 @@ pub(crate) struct Settings {
     every: Duration,
     /// How many further domains one app publishes all the time.
     domains: u32,
+    /// Whether the cluster network is enabled. Its hosts take most of the time of a long run.
+    network: bool,
 }
 
 impl Default for Settings {
@@ -40,6 +42,7 @@ impl Default for Settings {
         Settings {
             every: Duration::from_secs(1),
             domains: 0,
+            network: true,
         }
     }
 }
@@ -50,6 +53,7 @@ pub(crate) struct NetworkUsers {
     domains: u32,
     defaults: tepui_workload::Defaults,
     rng: Rng,
+    /// Empty without the cluster network.
     hosts: Vec<Host>,
     outage: Outage,
     addresses: Addresses,
@@ -73,7 +77,8 @@ impl NetworkUsers {
         if self.outage.act(cx, term) {
             return;
         }
-        let mut request = requests::setup(leader, self.domains, &mut self.rng);
+        let has_network = !self.hosts.is_empty();
+        let mut request = requests::setup(leader, has_network, self.domains, &mut self.rng);
         if request.is_none() && !cx.is_healed() {
             self.crash_process(cx);
             request = requests::draw(leader, &mut self.rng);
@@ -101,7 +106,9 @@ impl NetworkUsers {
     }
 
     fn wake_hosts(&mut self, cx: &mut Context<'_>) {
-        wake_hosts(cx, &mut self.hosts, &self.checks);
+        if !self.hosts.is_empty() {
+            wake_hosts(cx, &mut self.hosts, &self.checks);
+        }
     }
 
     fn on_probe(&mut self, cx: &mut Context<'_>, term: u64, probe: Probe) {
@@ -176,10 +183,11 @@ impl Users for NetworkUsers {
 
     fn new(settings: &Settings, mut rng: Rng) -> NetworkUsers {
         let is_secure = rng.chance(1, 2);
+        let hosts = if settings.network { HOSTS } else { 0 };
         NetworkUsers {
             every: settings.every,
             domains: settings.domains,
-            hosts: Vec::from_iter((1..=HOSTS).map(|number| Host::new(number, is_secure, &rng))),
+            hosts: Vec::from_iter((1..=hosts).map(|number| Host::new(number, is_secure, &rng))),
             outage: Outage::draw(rng.fork("outage")),
             addresses: Addresses::new(rng.chance(1, 3)),
             certificates: Certificates::new(rng.fork("ca")),

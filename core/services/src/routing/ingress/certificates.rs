@@ -151,6 +151,9 @@ impl Ingress {
                 order.not_before = after(now, doubled(BACKOFF_FIRST, order.failures, BACKOFF_MAX));
                 order.failures = order.failures.saturating_add(1);
                 order.error = None;
+                // A certificate whose secret was deleted is replaced early. The domain stays due
+                // until the new one is recorded, whatever the secret contains meanwhile.
+                order.renew_at = order.renew_at.map(|at| at.min(now));
             }
             OrderStep::Failed { why, retry_after } => {
                 let wait = retry_after.unwrap_or_default().min(RETRY_AFTER_MAX);

@@ -249,7 +249,13 @@ impl Host {
         }
     }
 
+    fn name_server_problem(&self) -> Option<String> {
+        let has_failed = self.faults.has(Fault::NameServer);
+        has_failed.then(|| "the name server's port is in use".into())
+    }
+
     fn poll(&mut self, cx: &Context<'_>) -> Option<Poll> {
+        let name_server_problem = self.name_server_problem();
         let agent = &mut self.agent;
         let observed = agent.setup.as_ref().map(|setup| {
             let mut status = setup.status();
@@ -258,7 +264,7 @@ impl Host {
             Observation {
                 public_key: String::new(),
                 status,
-                name_server_problem: None,
+                name_server_problem,
             }
         });
         agent.follower.report(observed).into_poll(Identity {
@@ -311,7 +317,8 @@ impl Host {
                     let setup = self.agent.setup.as_ref();
                     let host = Readiness {
                         setup_problem: setup.and_then(|setup| setup.usable_layout().err()),
-                        has_name_server: true,
+                        has_name_server: !self.faults.has(Fault::NameServer),
+                        name_server_problem: self.name_server_problem(),
                         ..Readiness::default()
                     };
                     let follower = &mut self.agent.follower;

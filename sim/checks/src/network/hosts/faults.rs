@@ -9,6 +9,9 @@ use tepui_services::{Change, PathId, Request, RoutingRequest};
 
 const FAULT_LASTS_MAX: Duration = Duration::from_secs(20);
 
+/// Full-size probes are rare, so a wrong MTU must last longer to be noticed.
+const WRONG_MTU_LASTS_MAX: Duration = Duration::from_secs(90);
+
 /// The manual says "within about a second" and "within 5 s". Slow operations may come on top.
 const RESTORED_WITHIN: Duration = Duration::from_secs(3);
 const INSPECTED_WITHIN: Duration = Duration::from_secs(7);
@@ -26,11 +29,12 @@ pub(super) enum Fault {
     Firewall,
     Tunnel,
     Socket,
+    NameServer,
     /// No packet passes the tunnel.
     Cut,
 }
 
-const FAULTS: [Fault; 8] = [
+const FAULTS: [Fault; 9] = [
     Fault::Start,
     Fault::Settings,
     Fault::Table,
@@ -38,12 +42,15 @@ const FAULTS: [Fault; 8] = [
     Fault::Firewall,
     Fault::Tunnel,
     Fault::Socket,
+    Fault::NameServer,
     Fault::Cut,
 ];
 
 #[derive(Debug)]
 pub(super) struct Faults {
     pub loses_responses: bool,
+    /// Until then, no full-size packet passes the tunnel.
+    pub drops_large_until: Duration,
     is_faulty: bool,
     current: Option<(Fault, Range<Duration>)>,
     /// Until then, the kernel may lack what another program has removed.
@@ -57,6 +64,7 @@ impl Faults {
         Faults {
             loses_responses: rng.chance(2, 3),
             is_faulty: rng.chance(2, 3),
+            drops_large_until: Duration::ZERO,
             current: None,
             damaged_until: Duration::ZERO,
             sound_from: Duration::ZERO,
@@ -86,6 +94,13 @@ impl Host {
             faults.sound_from = now + INSPECTED_WITHIN;
         }
         (faults.current).take_if(|(_, period)| period.end <= now || cx.is_healed());
+        if cx.is_healed() {
+            faults.drops_large_until = Duration::ZERO;
+        } else if self.rng.chance(1, 150) {
+            let lasts = self.rng.between(Duration::ZERO, WRONG_MTU_LASTS_MAX);
+            cx.note(|| format!("{} drops large packets for {lasts:?}", self.name));
+            faults.drops_large_until = now + lasts;
+        }
         if cx.is_healed() || !faults.is_faulty {
             return;
         }

@@ -9,22 +9,23 @@
 //! | `polls-back-off` | a failed poll is repeated after a pause, which grows |
 //! | `problems-are-reported` | a problem reaches the scheduler within 8 s, and so does its end |
 //! | `lost-hosts-are-reported` | within 16 s, and only after five lost probes |
+//! | `large-packets-are-reported` | their loss, within 42 s, and only after four lost probes |
 //! | `flows-move` | no UDP flow stays for 4 s with an instance that gets no new connections |
 //! | `rules-come-first` | no device is created without the table that filters its packets |
 //! | `containers-join-ready-hosts` | with the launch's view, a table, a device and their zone |
 //! | `launches-wait` | for 1 to 10 s, and a sound host refuses none |
 //! | `removal-waits-for-containers` | and follows within 3 s once the last one has ended |
 
-use super::Host;
 use super::agent::{Agent, Assignment, Launch};
 use super::faults::Fault;
 use super::kernel::Table;
+use super::{Host, Responsive};
 use crate::network::Context;
 use crate::network::checks::Snapshot;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::Duration;
-use tepui_network::host::{Admission, Element, Operation, Translation};
+use tepui_network::host::{Admission, Element, Operation, Size, Translation};
 use tepui_network::{Poll, Settings, Subnet, Version, View, Zone};
 
 /// A host keeps up if a leader has accepted a poll that it sent within this time.
@@ -36,12 +37,14 @@ const REPORTED_WITHIN: Duration = Duration::from_secs(8);
 const AVOIDED_WITHIN: Duration = Duration::from_secs(6);
 const USED_AGAIN_WITHIN: Duration = Duration::from_secs(3);
 const LOSS_REPORTED_WITHIN: Duration = Duration::from_secs(16);
+const WRONG_MTU_REPORTED_WITHIN: Duration = Duration::from_secs(42);
 const MOVED_WITHIN: Duration = Duration::from_secs(4);
 const REMOVED_WITHIN: Duration = Duration::from_secs(3);
 const LAUNCH_WAITS_MIN: Duration = Duration::from_secs(1);
 const LAUNCH_WAITS_MAX: Duration = Duration::from_secs(12);
 
 const LOST_PROBES: u32 = 5;
+const LOST_LARGE_PROBES: u32 = 4;
 
 #[derive(Debug, Default)]
 struct Peer {
@@ -50,6 +53,11 @@ struct Peer {
     may_be_avoided_until: Duration,
     /// Since when it has had instances, and packets have not reached it.
     lost_since: Option<Duration>,
+    /// How many full-size probes in a row were lost.
+    lost_large: u32,
+    may_drop_large_until: Duration,
+    /// Since when only small packets have reached it.
+    drops_large_since: Option<Duration>,
 }
 
 /// What has happened around a host.
@@ -73,8 +81,11 @@ pub(super) struct Watch {
     peers: BTreeMap<Subnet, Peer>,
 }
 
+/// A later leader's view replaces all versions of its predecessors.
 fn includes(applied: Option<Version>, wanted: Version) -> bool {
-    applied.is_some_and(|one| one.has_leader_of(wanted) && one.changes >= wanted.changes)
+    applied.is_some_and(|one| {
+        one.term > wanted.term || (one.has_leader_of(wanted) && one.changes >= wanted.changes)
+    })
 }
 
 impl Watch {
@@ -99,14 +110,19 @@ impl Watch {
         }
     }
 
-    pub fn on_probe(&mut self, host: Subnet, is_answered: bool) {
+    pub fn on_probe(&mut self, host: Subnet, size: Size, is_answered: bool) {
         let peer = self.peers.entry(host).or_default();
-        peer.lost = if is_answered { 0 } else { peer.lost + 1 };
+        let lost = match size {
+            Size::Small => &mut peer.lost,
+            Size::Full => &mut peer.lost_large,
+        };
+        *lost = if is_answered { 0 } else { *lost + 1 };
     }
 
     pub fn restart_probes(&mut self) {
         for peer in self.peers.values_mut() {
             peer.lost_since = None;
+            peer.drops_large_since = None;
         }
     }
 
@@ -114,6 +130,9 @@ impl Watch {
         for (subnet, peer) in &mut self.peers {
             if view.instances_on(*subnet).next().is_none() {
                 peer.lost_since = None;
+            }
+            if !view.hosts().contains_key(subnet) {
+                peer.drops_large_since = None;
             }
         }
     }
@@ -156,7 +175,7 @@ impl Host {
     }
 
     /// Records the conditions under which the deadlines run.
-    pub(super) fn observe(&mut self, cx: &Context<'_>, responsive: &BTreeSet<Subnet>) {
+    pub(super) fn observe(&mut self, cx: &Context<'_>, responsive: &Responsive) {
         let now = cx.now();
         let (agent, watch) = (&self.agent, &mut self.watch);
         let has_network = agent.assignment.is_some_and(|one| one.has_network);
@@ -184,15 +203,23 @@ impl Host {
             let has_instances = agent.names.instances_on(*subnet).next().is_some();
             let is_other = Some(*subnet) != self.kernel.subnet;
             let is_sound = now >= self.faults.sound_from;
-            if is_other && is_sound && has_instances && !responsive.contains(subnet) {
+            if is_other && is_sound && has_instances && !responsive.contains_key(subnet) {
                 peer.lost_since.get_or_insert(now);
             } else {
                 peer.lost_since = None;
+            }
+            if is_other && is_sound && responsive.get(subnet) == Some(&Size::Small) {
+                peer.drops_large_since.get_or_insert(now);
+            } else {
+                peer.drops_large_since = None;
             }
         }
         for peer in watch.peers.values_mut() {
             if peer.lost >= LOST_PROBES {
                 peer.may_be_avoided_until = now + USED_AGAIN_WITHIN;
+            }
+            if peer.lost_large >= LOST_LARGE_PROBES {
+                peer.may_drop_large_until = now + USED_AGAIN_WITHIN;
             }
         }
     }
@@ -212,6 +239,14 @@ impl Host {
             if !self.watch.may_avoid(*host, now) {
                 let found = format!("reports {host}, which responds");
                 self.violate(cx, "network.lost-hosts-are-reported", &found);
+            }
+        }
+        for host in &poll.report.drop_large_packets {
+            cx.probe("network.large-packets-reported");
+            let peer = self.watch.peers.get(host);
+            if peer.is_none_or(|peer| now >= peer.may_drop_large_until) {
+                let found = format!("reports {host}, which large packets reach");
+                self.violate(cx, "network.large-packets-are-reported", &found);
             }
         }
         self.watch.poll = Some(poll.clone());
@@ -283,23 +318,29 @@ impl Host {
         if now < since + REPORTED_WITHIN {
             return;
         }
-        let began = self.faults.began(Fault::Firewall);
+        let began = (self.faults.began(Fault::Firewall)).or(self.faults.began(Fault::NameServer));
         match &poll.report.problem {
             Some(problem) if now > self.faults.sound_from + Duration::from_secs(1) => {
                 let found = format!("still reports: {problem}");
                 self.violate(cx, "network.problems-are-reported", &found);
             }
             None if began.is_some_and(|at| now > at + REPORTED_WITHIN) => {
-                self.violate(cx, "network.problems-are-reported", "hides its firewall");
+                self.violate(cx, "network.problems-are-reported", "hides its fault");
             }
             _ => {}
         }
-        for host in self.watch.peers.keys() {
+        for (host, peer) in &self.watch.peers {
             if self.watch.is_lost_for(*host, LOSS_REPORTED_WITHIN, now)
                 && !poll.report.unresponsive.contains(host)
             {
                 let found = format!("does not report {host}");
                 self.violate(cx, "network.lost-hosts-are-reported", &found);
+            }
+            if (peer.drops_large_since).is_some_and(|at| now > at + WRONG_MTU_REPORTED_WITHIN)
+                && !poll.report.drop_large_packets.contains(host)
+            {
+                let found = format!("does not report {host}");
+                self.violate(cx, "network.large-packets-are-reported", &found);
             }
         }
     }
@@ -329,12 +370,11 @@ impl Host {
                 let has_view = match (self.agent.version, launch.join.version) {
                     (None, _) => false,
                     (Some(_), None) => true,
-                    (Some(own), Some(wanted)) => {
-                        own.term > wanted.term || includes(Some(own), wanted)
-                    }
+                    (own, Some(wanted)) => includes(own, wanted),
                 };
                 let is_set_up = self.kernel.table.is_some() && self.kernel.tunnel.is_some();
-                if !has_view || (!is_set_up && now >= self.faults.damaged_until) {
+                let lacks_setup = !is_set_up && now >= self.faults.damaged_until;
+                if !has_view || lacks_setup || self.faults.has(Fault::NameServer) {
                     let found = format!("admits {:?} too early", launch.join);
                     self.violate(cx, "network.containers-join-ready-hosts", &found);
                 }

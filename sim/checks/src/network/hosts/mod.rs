@@ -17,7 +17,7 @@ use agent::{Agent, ContainerId, Job};
 use faults::Faults;
 use invariants::Watch;
 use kernel::Kernel;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 use tepui_core::rng::Rng;
@@ -31,6 +31,9 @@ pub(super) const HOSTS_TOKEN: u64 = 1;
 
 /// How often faults are drawn, and deadlines are checked.
 const AUDIT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The hosts that respond through the tunnel, each with the largest packets that reach it.
+type Responsive = BTreeMap<Subnet, Size>;
 
 #[derive(Debug)]
 struct Container {
@@ -68,7 +71,13 @@ pub(super) fn wake_hosts(cx: &mut Context<'_>, hosts: &mut [Host], checks: &Chec
         hosts[index].follow_restarts(cx);
         if now >= hosts[index].tick_at {
             let peers = hosts.iter().filter(|peer| hosts[index].reaches(cx, peer));
-            let responsive = peers.filter_map(Host::subnet).collect();
+            let mut responsive = Responsive::new();
+            for peer in peers {
+                let ends = [&hosts[index], peer];
+                let drops_large = ends.iter().any(|one| now < one.faults.drops_large_until);
+                let largest = if drops_large { Size::Small } else { Size::Full };
+                responsive.extend(peer.subnet().map(|subnet| (subnet, largest)));
+            }
             hosts[index].tick(cx, &responsive);
         }
         hosts[index].work(cx, checks);
@@ -164,17 +173,16 @@ impl Host {
         are_routed && !is_cut && nodes.is_some_and(|(one, other)| cx.are_linked(one, other))
     }
 
-    fn tick(&mut self, cx: &mut Context<'_>, responsive: &BTreeSet<Subnet>) {
+    fn tick(&mut self, cx: &mut Context<'_>, responsive: &Responsive) {
         let now = cx.now();
         self.tick_at = now + TICK;
         self.is_connected = cx.connected_agents().contains(&self.name.as_str());
         for (host, size) in self.agent.schedule.due(time(cx)) {
-            if responsive.contains(&host) {
+            let is_answered = responsive.get(&host) >= Some(&size);
+            if is_answered {
                 self.agent.schedule.on_reply(host, size);
             }
-            if size == Size::Small {
-                self.watch.on_probe(host, responsive.contains(&host));
-            }
+            self.watch.on_probe(host, size, is_answered);
         }
         self.observe(cx, responsive);
         let is_idle = self.agent.jobs.is_empty() && self.agent.running.is_none();

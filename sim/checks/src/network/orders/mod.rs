@@ -1,21 +1,24 @@
 //! The invariants about certificates, as `runtime/docs/reference/acme.md` promises them. They watch
 //! the ACME client's calls, and never its state.
 
+mod deadlines;
+mod self_checks;
+mod windows;
+
 use super::Context;
 use super::ca::{Issued, LINK_LOCAL, Session, World, after_percent};
+use deadlines::Waits;
+use self_checks::SelfChecks;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use tepui_acme::{CaCall, Call, Change, Error, Job, Renewal, Reply};
+use tepui_acme::{CaCall, Call, Change, Error, Job, Reply};
 use tepui_core::time::{Wall, doubled};
 use tepui_services::{Acme, OrderStep, Services};
+use windows::{Plan, Review, Reviews};
 
 const FIRST_WAIT: Duration = Duration::from_secs(2 * 60);
 const WAIT_MAX: Duration = Duration::from_secs(6 * 3_600);
 const FAILURES_COUNT_FOR: Duration = Duration::from_secs(3_600);
-const ORDER_TAKES_MAX: Duration = Duration::from_secs(180);
-const ENROLLMENT_TAKES_MAX: Duration = Duration::from_secs(20);
-const ATTEMPTS_MAX: usize = 8;
-const SELF_CHECK_PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// An order waits out a `Retry-After` up to this length. A longer one is recorded.
 const SHORT_WAIT_MAX: Duration = Duration::from_secs(30);
@@ -28,8 +31,8 @@ const RENEWAL_MAX: f64 = 500.0 / 6.0;
 /// How far the leaders' clocks may differ from the CA's.
 const CLOCK_ERROR_MAX: Duration = Duration::from_secs(5);
 
-/// How long an undisturbed client may take to start what is due.
-const REACTION_MAX: Duration = Duration::from_secs(25);
+/// How far a leader's clock may drift during a pause of up to a minute.
+const DRIFT_MAX: Duration = Duration::from_millis(100);
 
 fn later(time: Wall, span: Duration) -> Wall {
     Wall(time.0 + span.as_millis() as i64)
@@ -50,24 +53,16 @@ struct History {
     retried: Duration,
     /// When the backoff ends at the latest.
     waits_until: Duration,
-    /// How often the CA has named a renewal window that had begun.
-    urgent_windows: u32,
-}
-
-/// When one certificate may and must be renewed, and the CA be asked about that.
-#[derive(Debug)]
-struct Plan {
-    renew_from: Wall,
-    renew_by: Wall,
-    ask_from: Duration,
-    ask_by: Duration,
 }
 
 /// What one job has done.
 #[derive(Debug, Default)]
 struct Run {
+    began: Duration,
     has_right_records: bool,
     has_passed: bool,
+    /// Whether the load balancers answered the domain's challenge when the job asked.
+    is_served: bool,
     skips_self_check: bool,
     /// The account that the scheduler had recorded when the job selected the CA.
     thumbprint: String,
@@ -78,6 +73,7 @@ struct Run {
     first_request: Option<Duration>,
     has_ordered: bool,
     has_stored: bool,
+    has_reported_failure: bool,
     /// The ends of the CA's latest `Retry-After` on an error, and on a success.
     resumes_at: Duration,
     polls_at: Duration,
@@ -85,6 +81,8 @@ struct Run {
     has_news: bool,
     /// Whether the job cannot finish, because the account has changed or the scheduler refuses.
     is_outdated: bool,
+    /// Whether the client has read that the job's account is no longer in use.
+    is_cancelled: bool,
 }
 
 #[derive(Debug, Default)]
@@ -97,13 +95,12 @@ pub(super) struct Promises {
     /// By serial number.
     plans: BTreeMap<u64, Plan>,
     runs: BTreeMap<Job, Run>,
-    /// Since when each domain has needed an order, or a request for its renewal information, while
-    /// nothing has hindered the client.
-    unordered: BTreeMap<String, Duration>,
-    unasked: BTreeMap<String, Duration>,
+    self_checks: SelfChecks,
+    /// By domain, in this term.
+    reviews: BTreeMap<String, Reviews>,
+    review: Option<Review>,
+    waits: Waits,
     term_start: Duration,
-    /// Whether a request for renewal information has failed in this term.
-    has_renewal_failed: bool,
 }
 
 /// The domains that need an automatic certificate.
@@ -112,20 +109,6 @@ fn published(leader: &Services) -> BTreeSet<String> {
     let routes = apps.iter().flat_map(|id| leader.routes(id));
     let automatic = routes.filter(|route| route.acme_thumbprint.is_some());
     automatic.map(|route| route.publication.name()).collect()
-}
-
-/// Keeps the time since which `holds` has been true for a domain. Returns how long that is.
-fn lasted(
-    clocks: &mut BTreeMap<String, Duration>,
-    domain: &str,
-    holds: bool,
-    now: Duration,
-) -> Duration {
-    if !holds {
-        clocks.remove(domain);
-        return Duration::ZERO;
-    }
-    now - *clocks.entry(domain.into()).or_insert(now)
 }
 
 fn check_order(cx: &mut Context<'_>, run: &Run, domain: &str, replaces: Option<&String>) {
@@ -147,29 +130,20 @@ fn check_order(cx: &mut Context<'_>, run: &Run, domain: &str, replaces: Option<&
 }
 
 impl Promises {
-    fn plan(&mut self, issued: &Issued) -> &mut Plan {
-        let at = after_percent(issued.certificate.validity, RENEWAL);
-        self.plans.entry(issued.serial).or_insert(Plan {
-            renew_from: at,
-            renew_by: at,
-            ask_from: Duration::ZERO,
-            ask_by: Duration::ZERO,
-        })
-    }
-
     pub fn on_term(&mut self, now: Duration) {
         self.term_start = now;
-        self.has_renewal_failed = false;
+        self.self_checks = SelfChecks::default();
+        self.reviews.clear();
         for plan in self.plans.values_mut() {
             plan.ask_from = Duration::ZERO;
+            plan.ask_by = Duration::ZERO;
         }
         self.on_disturbance();
     }
 
     /// The client could not use the scheduler or the masters, so its deadlines start again.
     pub fn on_disturbance(&mut self) {
-        self.unordered.clear();
-        self.unasked.clear();
+        self.waits = Waits::default();
     }
 
     /// Follows the leader's state, which the masters have stored.
@@ -194,6 +168,11 @@ impl Promises {
                 self.plan(issued).ask_from = Duration::ZERO;
             }
         }
+        for (domain, reviews) in &mut self.reviews {
+            if !self.published.contains(domain) {
+                reviews.urgent_in_a_row = 0;
+            }
+        }
     }
 
     fn is_ordering(&self, domain: &str) -> bool {
@@ -212,6 +191,7 @@ impl Promises {
     }
 
     pub fn on_retry_accepted(&mut self, domain: &str) {
+        self.self_checks.end_pauses();
         if let Some(history) = self.histories.get_mut(domain)
             && history.last_start < history.retried
         {
@@ -225,10 +205,14 @@ impl Promises {
     }
 
     pub fn on_start(&mut self, cx: &mut Context<'_>, job: &Job) {
-        self.runs.insert(job.clone(), Run::default());
-        if self.attempts() > ATTEMPTS_MAX {
-            let found = format!("{} domains are checked or ordered at once", self.attempts());
-            cx.violate("network.orders-are-bounded", found);
+        let run = Run {
+            began: cx.now(),
+            ..Run::default()
+        };
+        self.runs.insert(job.clone(), run);
+        if let Job::Attempt(domain) = job {
+            self.check_room(cx, domain);
+            self.self_checks.check_pause(cx, domain);
         }
     }
 
@@ -253,7 +237,8 @@ impl Promises {
                 addresses,
                 thumbprint,
             } => {
-                run.has_passed = run.has_right_records && world.serves(domain, thumbprint);
+                run.is_served = world.serves(domain, thumbprint);
+                run.has_passed = run.has_right_records && run.is_served;
                 if addresses.iter().any(|address| address.ip() == LINK_LOCAL) {
                     let found = format!("the self-check of {domain} uses a link-local address");
                     cx.violate("network.orders-are-checked", found);
@@ -262,12 +247,21 @@ impl Promises {
             Call::ReadCertificate(domain) => {
                 run.read = world.secrets.get(domain).cloned();
                 run.has_news = false;
+                if *job == Job::Renewals {
+                    self.start_review(domain);
+                }
+            }
+            Call::ReadAccount if !run.is_served => {
+                if let Job::Attempt(domain) = job {
+                    self.self_checks.check_grace(cx, domain, run.began);
+                }
             }
             Call::SelectCa(acme) => {
                 run.skips_self_check = acme.skips_self_check;
                 run.thumbprint.clone_from(&acme.thumbprint);
             }
             Call::Change(Change::Step { domain, step, .. }) => {
+                run.has_reported_failure |= matches!(step, OrderStep::Failed { .. });
                 let history = self.histories.entry(domain.clone()).or_default();
                 if *step == OrderStep::Started {
                     let is_published = cx
@@ -279,35 +273,56 @@ impl Promises {
                     history.starts += 1;
                     history.last_start = now;
                 }
+                if let OrderStep::Issued {
+                    renew_at: Some(at), ..
+                } = step
+                    && *job == Job::Renewals
+                {
+                    self.check_replanning(cx, *at);
+                }
             }
-            Call::Ca(request) => {
-                run.first_request.get_or_insert(now);
-                let mut earliest = run.resumes_at;
-                if *request == CaCall::Poll {
-                    earliest = earliest.max(run.polls_at);
+            Call::Ca(request) => self.on_request(cx, world, job, session, request),
+            _ => {}
+        }
+    }
+
+    fn on_request(
+        &mut self,
+        cx: &mut Context<'_>,
+        world: &World,
+        job: &Job,
+        session: &Session,
+        request: &CaCall,
+    ) {
+        let now = cx.now();
+        let run = self.runs.get_mut(job).expect("the job has started");
+        run.first_request.get_or_insert(now);
+        if run.is_cancelled {
+            let found = format!("{job:?} sends {request:?} for an account that is not in use");
+            cx.violate("network.orders-are-checked", found);
+        }
+        let mut earliest = run.resumes_at;
+        if *request == CaCall::Poll {
+            earliest = earliest.max(run.polls_at);
+        }
+        if matches!(job, Job::Attempt(_)) && now + DRIFT_MAX < earliest {
+            let found = format!("{job:?} sends {request:?} {:?} early", earliest - now);
+            cx.violate("network.retry-after-is-respected", found);
+        }
+        match request {
+            CaCall::CreateOrder { domain, replaces } if !run.has_ordered => {
+                run.has_ordered = true;
+                check_order(cx, run, domain, replaces.as_ref());
+                if session.epoch == world.epoch {
+                    self.check_pace(cx, world, job, domain);
                 }
-                // The leader's clock may be fast.
-                if matches!(job, Job::Attempt(_)) && now + Duration::from_millis(100) < earliest {
-                    let found = format!("{job:?} sends {request:?} {:?} early", earliest - now);
+            }
+            CaCall::ReadRenewal(id) => {
+                let issued = run.read.clone().expect("the job has read the id");
+                let ask_from = self.plan(&issued).ask_from;
+                if now + CLOCK_ERROR_MAX < ask_from {
+                    let found = format!("the CA is asked about {id} before {ask_from:?}");
                     cx.violate("network.retry-after-is-respected", found);
-                }
-                match request {
-                    CaCall::CreateOrder { domain, replaces } if !run.has_ordered => {
-                        run.has_ordered = true;
-                        check_order(cx, run, domain, replaces.as_ref());
-                        if session.epoch == world.epoch {
-                            self.check_pace(cx, world, job, domain);
-                        }
-                    }
-                    CaCall::ReadRenewal(id) => {
-                        let issued = run.read.clone().expect("the job has read the id");
-                        let ask_from = self.plan(&issued).ask_from;
-                        if !self.has_renewal_failed && now + CLOCK_ERROR_MAX < ask_from {
-                            let found = format!("the CA is asked about {id} before {ask_from:?}");
-                            cx.violate("network.retry-after-is-respected", found);
-                        }
-                    }
-                    _ => {}
                 }
             }
             _ => {}
@@ -355,8 +370,10 @@ impl Promises {
         result: &Result<Reply, Error>,
     ) {
         let now = cx.now();
-        if result.is_err() {
-            self.has_renewal_failed |= *job == Job::Renewals;
+        if let Err(error) = result {
+            if *job == Job::Renewals {
+                self.on_review_failed(now, call, error);
+            }
             if !matches!(call, Call::Ca(_)) {
                 self.on_disturbance();
             }
@@ -388,7 +405,7 @@ impl Promises {
             (_, _, Ok(Reply::Renewal(renewal))) => {
                 run.has_news = true;
                 let issued = run.read.clone().expect("the job has read the id");
-                self.on_window(cx, world, &issued, renewal);
+                self.on_window(cx, &issued, renewal);
             }
             (_, Call::StoreCertificate(domain), _) => {
                 let stored = world.secrets.get(domain).map(|issued| issued.serial);
@@ -425,36 +442,6 @@ impl Promises {
         }
     }
 
-    fn on_window(
-        &mut self,
-        cx: &mut Context<'_>,
-        world: &World,
-        issued: &Issued,
-        renewal: &Renewal,
-    ) {
-        cx.probe("network.renewal-window");
-        let mut renew_by = renewal.window.end.max(cx.wall());
-        let mut secrets = world.secrets.iter();
-        if renewal.window.start <= later(cx.wall(), CLOCK_ERROR_MAX)
-            && let Some((domain, _)) = secrets.find(|(_, one)| one.serial == issued.serial)
-        {
-            // A CA that wants every certificate renewed at once is followed ever more slowly.
-            let history = self.histories.entry(domain.clone()).or_default();
-            if let Some(repeats) = history.urgent_windows.checked_sub(1) {
-                renew_by = later(
-                    renew_by,
-                    doubled(Duration::from_secs(60), repeats, WAIT_MAX),
-                );
-            }
-            history.urgent_windows += 1;
-        }
-        let plan = self.plan(issued);
-        plan.renew_from = plan.renew_from.min(renewal.window.start);
-        plan.renew_by = renew_by.min(after_percent(issued.certificate.validity, RENEWAL_MAX));
-        plan.ask_from = cx.now() + renewal.retry_after.unwrap_or_default();
-        plan.ask_by = plan.ask_from;
-    }
-
     /// What a job could not record is lost through no fault of the client.
     fn excuse_news(&mut self, job: &Job) {
         let run = &self.runs[job];
@@ -482,70 +469,16 @@ impl Promises {
         } else if run.started.is_some() && !run.has_stored && !session.is_doomed {
             let found = format!("{job:?} gives up an order that could succeed: {session:?}");
             cx.violate("network.orders-complete", found);
+        } else if run.started.is_some() && !run.has_stored && !run.has_reported_failure {
+            let found = format!("{job:?} does not record why its order has failed");
+            cx.violate("network.order-failures-are-reported", found);
         }
-        self.runs.remove(job);
-    }
-
-    /// Checks that a job which is waiting for the CA is within its time limit.
-    pub fn check_limit(&self, cx: &mut Context<'_>, job: &Job) {
-        let limit = match job {
-            Job::Attempt(_) => ORDER_TAKES_MAX,
-            Job::Enrollment => ENROLLMENT_TAKES_MAX,
-            Job::Queue | Job::Renewals => return,
-        };
-        if let Some(since) = self.runs[job].first_request
-            && cx.now() > since + limit + CLOCK_ERROR_MAX
-        {
-            let found = format!("{job:?} has waited for the CA since {since:?}");
-            cx.violate("network.orders-are-bounded", found);
-        }
-    }
-
-    /// Checks that the client starts in time what is due.
-    pub fn on_tick(&mut self, cx: &mut Context<'_>, world: &World) {
-        let now = cx.now();
-        let Some(acme) = self.acme.clone().filter(|acme| world.has_key_of(acme)) else {
-            return self.on_disturbance();
-        };
-        self.unordered
-            .retain(|domain, _| self.published.contains(domain));
-        self.unasked
-            .retain(|domain, _| self.published.contains(domain));
-        // Domains with an error get only half of the places.
-        let has_room = self.attempts() < ATTEMPTS_MAX / 2;
-        // The pause between self-checks grows slowly, and starts again with each leader.
-        let reaction = REACTION_MAX + ((now - self.term_start) / 8).min(SELF_CHECK_PAUSE_MAX);
-        for domain in self.published.clone() {
-            let current = world
-                .secrets
-                .get(&domain)
-                .filter(|one| one.epoch == world.epoch);
-            let is_due = current.is_none_or(|issued| self.plan(issued).renew_by <= cx.wall());
-            let passes =
-                world.has_right_records(&domain) && world.serves(&domain, &acme.thumbprint);
-            let is_owed = is_due
-                && has_room
-                && (passes || acme.skips_self_check)
-                && !self.is_ordering(&domain)
-                && !self.is_waiting(&domain, now);
-            if lasted(&mut self.unordered, &domain, is_owed, now) > reaction {
-                let found = format!("{domain} is not ordered, and has {current:?}");
-                cx.violate("network.orders-are-timely", found);
-            }
-            let is_recorded = self
-                .histories
-                .get(&domain)
-                .is_some_and(|one| one.starts == 0);
-            let may_ask = world.has_renewal_info && is_recorded && !self.has_renewal_failed;
-            let must_ask = may_ask
-                && current.is_some_and(|issued| {
-                    let plan = self.plan(issued);
-                    plan.ask_by <= now && later(cx.wall(), CLOCK_ERROR_MAX) < plan.renew_from
-                });
-            if lasted(&mut self.unasked, &domain, must_ask, now) > REACTION_MAX {
-                let found = format!("the CA is not asked when to renew {domain}");
-                cx.violate("network.orders-are-timely", found);
-            }
+        let run = self.runs.remove(job).expect("the job has started");
+        match job {
+            Job::Attempt(domain) if !run.is_cancelled => self.self_checks.on_end(domain, cx.now()),
+            Job::Renewals if is_killed => self.review = None,
+            Job::Renewals => self.end_review(),
+            _ => {}
         }
     }
 }
