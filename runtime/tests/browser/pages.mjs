@@ -62,6 +62,7 @@ async function addresses() {
     maintenance: "/maintenance",
     masters: "/masters",
     timeline: "/timeline",
+    operations: "/operations",
     secrets: "/secrets",
     "secrets/set": "/secrets/set",
     principals: "/principals",
@@ -93,6 +94,9 @@ const NO_PAGES = ["overview", "faults", "events", "map", "map/agent", "tasks/*/*
 /** These need a secure cluster, so `access.mjs` opens them. */
 const SECURE_PAGES = ["secrets/delete", "principals/add", "principals/delete", "tokens/add",
   "tokens/delete"];
+
+/** These need a running operation, so `operations.mjs` opens them. */
+const OPERATION_PAGES = ["operations/*", "operations/*/cancel"];
 
 /** Looks at pages until none is left. */
 async function walk(browser, left) {
@@ -140,7 +144,7 @@ async function shell(browser) {
 await run(async (browser) => {
   const all = await addresses();
   for (const route of cluster.routes ?? []) {
-    if (SECURE_PAGES.includes(route)) continue;
+    if (SECURE_PAGES.includes(route) || OPERATION_PAGES.includes(route)) continue;
     check(route in all || NO_PAGES.includes(route), `no page of the route ${route} is opened`);
   }
   const left = Object.entries(all).entries();

@@ -148,3 +148,40 @@ fn operators_find_and_do_everything_in_a_browser() {
     run("hostile.mjs", &mut cluster, &about);
     run("steer.mjs", &mut cluster, &about);
 }
+
+#[test]
+fn an_operator_starts_and_cancels_a_drain_in_a_browser() {
+    if !has_browser() {
+        return;
+    }
+    let mut cluster = Cluster::start(1, 1);
+    // The drain can be cancelled while it waits this long for the published app's requests.
+    let _service = cluster.service(&[
+        "--task_drain_time=600000",
+        "--task_min_uptime=0",
+        "--mesos_role=services",
+    ]);
+    until("the scheduler is found", || {
+        cluster.get(0, "/tepui/v1/apps")?["total"].as_u64()
+    });
+    let web = json!({
+        "id": "web", "cmd": "exec sleep 9999", "cpus": 0.1, "mem": 32,
+        "portDefinitions": [{ "port": 0 }],
+        "publish": [{ "domain": "shop.example", "tls": "none" }],
+        "volumes": [{ "volume": "uploads", "path": "uploads" }],
+    });
+    let volumes = json!({ "uploads": { "size": 10 }, "spare": {} });
+    let group = json!({ "id": "/shop", "volumes": volumes, "apps": [web] });
+    let file = cluster.directory().join("shop.json");
+    std::fs::write(&file, group.to_string()).unwrap();
+    cluster.says(0, &["run", file.to_str().unwrap(), "--yes"]);
+
+    let about = json!({ "masters": [cluster.master()], "agent": cluster.agent_id() });
+    run("operations.mjs", &mut cluster, &about);
+    let operations = cluster.get(0, "/tepui/v1/operations").unwrap();
+    assert_eq!(operations["items"][0]["state"], "cancelled");
+    until("the agent is in use again", || {
+        let agents = cluster.get(0, "/tepui/v1/agents")?;
+        (agents["items"][0]["state"] == "in_use").then_some(())
+    });
+}

@@ -258,7 +258,7 @@ impl<'a> Planner<'a> {
             RestoreSource::Backup(_) | RestoreSource::Upload | RestoreSource::Import => chosen,
         };
         if let Some(backup) = backup {
-            self.refuse_unreadable(backup)?;
+            self.refuse_unreadable(backup, id)?;
         }
         self.refuse_deployment(id)?;
         let target = match (agent, backup, replaced) {

@@ -2,7 +2,7 @@
 
 use super::{Attached, Planner, place, refusal};
 use crate::api::{AgentReport, Availability, Backup, Error, PlanWarning, Presence, RefusalReason};
-use crate::definition::Version;
+use crate::definition::{PathId, Version};
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -89,7 +89,8 @@ impl<'a> Planner<'a> {
     }
 
     /// Fails if the backup cannot be read now, and names the next one. Only a user may choose that.
-    pub(super) fn refuse_unreadable(&self, backup: &Backup) -> Result<(), Error> {
+    /// `into` is the app or volume that is restored, which need not be the backup's own.
+    pub(super) fn refuse_unreadable(&self, backup: &Backup, into: &PathId) -> Result<(), Error> {
         let volumes = self.view.volumes;
         let host = place(&backup.agent);
         let why = match volumes.availability(backup) {
@@ -112,7 +113,7 @@ impl<'a> Planner<'a> {
                     "The newest available one is {id} ({}): `tepui volumes restore {} --backup \
                      {id}` restores it",
                     Version(other.label.taken_at),
-                    other.app.shown()
+                    into.shown()
                 )
             }
             None => String::from("Its volume has no other available backup"),

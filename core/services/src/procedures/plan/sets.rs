@@ -107,7 +107,7 @@ impl<'a> Planner<'a> {
             RestoreSource::Upload | RestoreSource::Import => None,
         };
         if let Some(backup) = backup {
-            self.refuse_unreadable(backup)?;
+            self.refuse_unreadable(backup, &self.app.id)?;
         }
         let mut homes = members.iter().filter_map(Member::agent);
         let home = homes.find(|home| !self.is_absent(&home.id));
@@ -149,7 +149,7 @@ impl<'a> Planner<'a> {
                 );
                 return Err(refusal(RefusalReason::Missing, message));
             };
-            self.refuse_unreadable(backup)?;
+            self.refuse_unreadable(backup, member.id())?;
             restored.push(member);
             backups.push(backup);
         }

@@ -319,6 +319,20 @@ fn a_restore_after_the_loss_of_a_host_brings_the_whole_set_or_nothing() {
 }
 
 #[test]
+fn the_advice_for_a_missing_backup_names_the_volume_that_is_restored() {
+    let (mut host, _) = with_set();
+    let key = host.key_of("data");
+    let backup = Request::Backups(BackupRequest::Make(named("data")));
+    host.bench.request(backup).expect("it has data");
+    host.list_backups(1, &[&key, &key]);
+    host.list_backups(1, &[&key]);
+    let missing = RestoreSource::Backup("backup-1-1".into());
+    let order = host.order(restore_of(named("files"), missing));
+    let advice = "`tepui volumes restore /shop/files --backup";
+    host.assert_refused(order, RefusalReason::Unavailable, advice);
+}
+
+#[test]
 fn an_unused_volume_and_one_without_data_can_be_moved_and_restored() {
     let (mut host, other) = with_set();
     host.change(shop(&[], Vec::new()));

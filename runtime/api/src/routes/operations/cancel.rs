@@ -123,6 +123,7 @@ fn effects(row: &OperationRow, reactivates: bool, force: bool) -> Vec<&'static s
     if !row.deactivates() {
         return effects;
     }
+    effects.push("Tasks that are already stopping still stop, and their apps start new ones.");
     if reactivates {
         effects.push("The agents that it has deactivated get new tasks again.");
         effects.push("Agents that are draining or drained, or were deactivated before, stay so.");

@@ -288,7 +288,8 @@ fn a_few_orders_of_an_operator_lose_no_data() {
 fn a_few_operations_on_named_volumes_lose_no_data() {
     // Only root can mount a volume read-only.
     if is_root() && available(&["flock"]) {
-        run(Soak::new(1, Subject::Site, None), 8);
+        // This seed begins with moves and conversions.
+        run(Soak::new(4, Subject::Site, None), 8);
     }
 }
 

@@ -40,6 +40,8 @@ pub(super) struct Operation {
     pub has_swapped: bool,
     is_unsettled: bool,
     has_succeeded: bool,
+    /// The hosts of a drain that has timed out in its last phase. They continue to drain.
+    overdue_hosts: Option<Vec<String>>,
     started_at: String,
 }
 
@@ -57,7 +59,10 @@ impl Operation {
             key: text(&one["id"]).unwrap(),
             replaces: text(&one["replaces"]),
         }));
+        let is_overdue = row["phase"] == "draining" && row["result"]["outcome"] == "timed-out";
+        let subjects = list(&row["subjects"]).filter_map(text);
         Operation {
+            overdue_hosts: (row["kind"] == "drain" && is_overdue).then(|| subjects.collect()),
             id: text(&row["id"]).unwrap(),
             kind: text(&row["kind"]).unwrap(),
             owners: list(&row["subjects"]).filter_map(owner).collect(),
@@ -203,6 +208,16 @@ impl Soak {
         all
     }
 
+    /// Whether the operation's command may have exited with 0.
+    fn is_done(&self, operation: &Operation) -> bool {
+        let Some(hosts) = &operation.overdue_hosts else {
+            return operation.has_succeeded;
+        };
+        let agents = self.get(self.site.cluster.master(), "/tepui/v1/agents");
+        let mut draining = list(&agents["items"]).filter(|one| one["state"] == "draining");
+        !draining.any(|agent| hosts.iter().any(|host| agent["hostname"] == *host))
+    }
+
     /// Checks the operations and their commands. Returns the model's ids of those that are open.
     pub(super) fn observe_operations(&mut self) -> Vec<String> {
         let mut reported = Vec::new();
@@ -219,7 +234,7 @@ impl Soak {
         let listed = self.read_operations();
         for operation in &listed {
             let id = &operation.id;
-            if reported.contains(id) && !operation.has_succeeded {
+            if reported.contains(id) && !self.is_done(operation) {
                 let found = format!("the command of {id} has exited with 0");
                 self.enforce(Err(("operator.commands-report-the-result", found)));
             }
