@@ -4,7 +4,7 @@ cluster:
   masters: 1
   agents: [{ count: 3, resources: "cpus:32;mem:8192;disk:2000;ports:[31000-32000]" }]
 workload:
-  - replicated: { logic: network, instances: 1, settings: { every: 8s } }
+  - replicated: { logic: network, instances: 1, settings: { every: 8s, network: false } }
 random:
   crash_scheduler: { per_minute: 3, of: leader of network, for: [100ms, 2s] }
 liveness: { after: 15min, within: 6min }
