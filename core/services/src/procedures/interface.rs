@@ -20,6 +20,10 @@ use tepui_core::ids::AgentId;
 use tepui_core::procedure::{Outcome, Phase, ProcedureId};
 use tepui_core::time::{Now, Time};
 
+/// The interval at which the master is asked about the agents of running procedures. It reports a
+/// lost agent only to the frameworks with a task there, and during a copy there may be none.
+const PROBE_EVERY: Duration = Duration::from_secs(3);
+
 /// A change outside this machine. An order for an unknown app or volume has no effect.
 pub enum Order<'a> {
     /// Kill the app's task on this volume, and launch none there, for this procedure.
@@ -40,6 +44,8 @@ pub enum Order<'a> {
         source: &'a Arc<str>,
         spares: &'a [Arc<str>],
     },
+    /// Ask the master whether this agent is lost.
+    Probe(&'a AgentId),
     /// Delete this volume if it is still a spare.
     DeleteSpare(&'a Arc<str>),
     /// Attach a spare in place of `source`. [`Volumes::check_attach`] must have accepted that,
@@ -155,11 +161,28 @@ impl Procedures {
             }
         }
         self.apply_holds(turn);
+        self.probe_agents(turn);
         let transfers = self.current_transfers(turn.view());
         if transfers != self.transfers {
             self.transfers = transfers;
             let event = Output::Event(turn.now.wall, Event::TransfersChanged);
             turn.step.emit(event);
+        }
+    }
+
+    fn probe_agents(&mut self, turn: &mut Turn<'_>) {
+        let agents = self.needed_agents();
+        if agents.is_empty() || !turn.view().shared.is_reconciled {
+            self.next_probe = None;
+            return;
+        }
+        let now = turn.now.mono;
+        if now < *self.next_probe.get_or_insert(now + PROBE_EVERY) {
+            return;
+        }
+        self.next_probe = Some(now + PROBE_EVERY);
+        for agent_id in &agents {
+            turn.order(Order::Probe(agent_id));
         }
     }
 
@@ -171,7 +194,8 @@ impl Procedures {
             Some(at) => Some(at.min(running.deadline)),
             None => Some(running.deadline),
         };
-        self.running.iter().filter_map(next).min()
+        let deadlines = self.running.iter().filter_map(next);
+        deadlines.chain(self.next_probe).min()
     }
 
     /// Refuses to attach a spare that a procedure is filling, because the app would start on a part

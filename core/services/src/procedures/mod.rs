@@ -86,6 +86,8 @@ pub struct Procedures {
     transfers: Vec<Arc<Transfer>>,
     /// The holds as of the last step.
     held: BTreeSet<holds::Held>,
+    /// When the master is next asked about the agents.
+    next_probe: Option<Time>,
 }
 
 /// A procedure that has not ended, with what only this leader knows.

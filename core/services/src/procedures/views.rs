@@ -64,7 +64,7 @@ impl Procedures {
     }
 
     /// The agents whose loss ends a running procedure.
-    pub fn needed_agents(&self) -> BTreeSet<AgentId> {
+    pub(super) fn needed_agents(&self) -> BTreeSet<AgentId> {
         let mut agents = BTreeSet::new();
         for record in self.before_swap().filter(|one| one.common.is_running()) {
             agents.insert(record.target.clone());

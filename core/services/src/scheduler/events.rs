@@ -59,13 +59,7 @@ impl Services {
                 self.shared.timers.cancel(&Timer::Reconciliation);
                 turn.emit(api::Event::Disconnected);
             }
-            Event::Reconciled => {
-                self.on_reconciled();
-                // The master reports the loss of an agent only to a scheduler that is subscribed.
-                for agent_id in self.procedures.needed_agents() {
-                    self.tell_volumes(ToVolumes::Probe(&agent_id), turn);
-                }
-            }
+            Event::Reconciled => self.on_reconciled(),
             Event::Update { status } => self.on_status(status, turn),
             Event::LaunchDropped { task_ids } => {
                 let why = "The launch was not sent: the connection to the master had ended.";
@@ -115,10 +109,6 @@ impl Services {
     /// yet. On a lost agent, it would stall the deployment.
     fn on_agent_lost(&mut self, agent_id: &AgentId, turn: &mut Turn<'_>) {
         self.tell_volumes(ToVolumes::AgentLost(agent_id), turn);
-        // During a copy, neither agent has a task on the volumes whose status would report this.
-        if self.procedures.needed_agents().contains(agent_id) {
-            self.tell_volumes(ToVolumes::Probe(agent_id), turn);
-        }
         let waiting = self.deployments.awaited_apps();
         let is_vacant = |id: &&PathId| {
             self.services

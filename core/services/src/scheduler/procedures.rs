@@ -61,6 +61,7 @@ impl Host for Services {
                     machine.swap_unused(spare, source, has_same_data, turn);
                 });
             }
+            Order::Probe(agent_id) => self.tell_volumes(ToVolumes::Probe(agent_id), turn),
             Order::DeleteSpare(key) => self.tell_volumes(ToVolumes::DeleteSpare(key), turn),
             Order::Swap {
                 spare,

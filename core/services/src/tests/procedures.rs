@@ -317,19 +317,11 @@ fn a_lost_host_undoes_each_phase() {
 
 #[test]
 fn a_copy_does_not_wait_for_a_host_that_the_master_has_lost() {
-    use tepui_core::scheduler::Event::{Failure, Reconciled};
-    for (index, was_subscribed) in [(0, true), (1, true), (0, false), (1, false)] {
+    for index in [0, 1] {
         let (mut host, _) = moving(Phase::Copying);
         host.run(3);
         host.lose(index, TaskState::Unreachable);
-        let failure = Failure {
-            agent_id: host.machines[index].agent_id.clone(),
-            executor_id: None,
-            status: None,
-        };
-        let event = if was_subscribed { failure } else { Reconciled };
-        host.bench.event(&event);
-        host.run(2);
+        host.run(5);
         let end = host.procedure().end.expect("it has ended");
         assert!(end.text.contains("has left the cluster"), "{end:?}");
     }
