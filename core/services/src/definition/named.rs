@@ -86,7 +86,8 @@ impl PathId {
         if matches!(name, "" | "." | "..") || name.contains('/') {
             return Err(PathError::Segment);
         }
-        self.join(&format!("{NAMESPACE}/{name}"))
+        let group = self.as_str().trim_end_matches('/');
+        PathId::resolve(group, [NAMESPACE, name].into_iter())
     }
 
     /// The id of the volume with a full name such as `/shop/data`.
@@ -99,7 +100,8 @@ impl PathId {
     /// Whether this is the id of a named volume.
     #[must_use]
     pub fn is_named_volume(&self) -> bool {
-        self.as_str().rsplit('/').nth(1) == Some(NAMESPACE)
+        let mut parts = self.as_str().as_bytes().rsplit(|byte| *byte == b'/');
+        parts.nth(1) == Some(NAMESPACE.as_bytes())
     }
 
     /// Whether `text` is or starts with the id of a named volume, or is a key of its reservations.

@@ -49,7 +49,7 @@ impl PathId {
     /// # Errors
     /// As [`PathId::join`].
     pub fn parse(text: &str) -> Result<PathId, PathError> {
-        PathId::root().join(text)
+        PathId::resolve("", text.split('/'))
     }
 
     /// Reads a path. A relative path starts at this group, and may contain `.` and `..`. Repeated
@@ -58,19 +58,34 @@ impl PathId {
     /// # Errors
     /// If a part is invalid, or the result is too long or above the root.
     pub fn join(&self, text: &str) -> Result<PathId, PathError> {
-        let mut parts: Vec<&str> = Vec::new();
-        if !text.starts_with('/') {
-            parts.extend(self.parts());
+        if text.starts_with('/') || self.is_root() {
+            PathId::resolve("", text.split('/'))
+        } else {
+            PathId::resolve(&self.0, text.split('/'))
         }
-        for part in text.split('/') {
+    }
+
+    /// Appends `parts` to `base`, which is empty for the root.
+    pub(super) fn resolve<'a>(
+        base: &str,
+        parts: impl Iterator<Item = &'a str>,
+    ) -> Result<PathId, PathError> {
+        let mut path = String::with_capacity(PATH_BYTES_MAX);
+        path.push_str(base);
+        for part in parts {
             match part {
                 "" | "." => {}
-                ".." => drop(parts.pop().ok_or(PathError::AboveRoot)?),
-                part if part.split('.').all(is_label) => parts.push(part),
+                ".." => path.truncate(path.rfind('/').ok_or(PathError::AboveRoot)?),
+                part if part.as_bytes().split(|byte| *byte == b'.').all(is_label) => {
+                    path.push('/');
+                    path.push_str(part);
+                }
                 _ => return Err(PathError::Segment),
             }
         }
-        let path = format!("/{}", parts.join("/"));
+        if path.is_empty() {
+            path.push('/');
+        }
         if path.len() > PATH_BYTES_MAX {
             return Err(PathError::Long);
         }
@@ -88,7 +103,7 @@ impl PathId {
     #[must_use]
     pub fn of_volume(key: &str) -> Option<PathId> {
         let (name, _) = key.rsplit_once('.')?;
-        PathId::parse(&name.replace('_', "/")).ok()
+        PathId::resolve("", name.split(['_', '/'])).ok()
     }
 
     /// The path, with its leading slash.
@@ -157,10 +172,10 @@ impl PathId {
     }
 }
 
-fn is_label(label: &str) -> bool {
-    let allowed = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
-    let hyphen_outside = label.starts_with('-') || label.ends_with('-');
-    !label.is_empty() && !hyphen_outside && label.bytes().all(allowed)
+fn is_label(label: &[u8]) -> bool {
+    let allowed = |byte: &u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
+    let hyphen_outside = label.starts_with(b"-") || label.ends_with(b"-");
+    !label.is_empty() && !hyphen_outside && label.iter().all(allowed)
 }
 
 impl Borrow<str> for PathId {

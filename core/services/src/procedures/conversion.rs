@@ -238,7 +238,15 @@ impl Running {
             ..
         } = record.conversion.as_ref().expect("checked");
         // The number of instances, or a running deployment, may have changed since the plan.
-        let refused = |error: Error| format!("the definitions cannot be changed: {error}");
+        let refused = |error: Error| {
+            let why = match error {
+                Error::Invalid(problems) => {
+                    Vec::from_iter(problems.into_iter().map(|one| one.message)).join(" ")
+                }
+                other => format!("{other}"),
+            };
+            format!("the definitions cannot be changed: {why}")
+        };
         let rewrite = Rewrite::of(from, to, *is_unsized, turn.view()).map_err(refused)?;
         let definitions = turn
             .host

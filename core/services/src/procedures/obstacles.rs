@@ -3,6 +3,7 @@
 use super::record::{Record, SourceVolume};
 use super::{View, place};
 use crate::api::{Absence, VolumeSet};
+use crate::definition::PathId;
 use crate::service::VolumeHosts;
 use alloc::format;
 use alloc::string::String;
@@ -32,6 +33,13 @@ impl Record {
                 }
                 Some(_) => {}
             }
+        }
+        // An app that was already removed at the start has no entry in `versions`.
+        let is_checked = |app: &PathId| self.versions.iter().any(|(id, _)| id == app);
+        let mut apps = self.apps.iter();
+        if let Some(app) = apps.find(|app| !is_checked(app) && view.apps.catalog.app(app).is_some())
+        {
+            return Some(format!("{app} was created meanwhile"));
         }
         let mut sources = self.sources();
         (sources.find_map(|source| self.obstacle_at_source(source, view)))

@@ -59,7 +59,7 @@ pub struct VolumeStatus {
     pub site: Option<Site>,
     pub gate: Gate,
     pub is_unsized: bool,
-    /// Whether the volume must be created, enlarged or verified.
+    /// Whether the volume must be created, enlarged or verified, or its creation may be lost.
     pub wants_offers: bool,
 }
 

@@ -175,10 +175,15 @@ impl Shared {
             return;
         };
         names.retain(|other| **other != *name);
-        // Once all load balancers have confirmed, reschedule the task's kill, but only if one is
-        // pending. No kill is pending while the task is unreachable.
-        if names.is_empty()
-            && let Some((agent_id, _)) = unconfirmed.remove(task_id)
+        if names.is_empty() {
+            self.end_wait_for_balancers(task_id, now);
+        }
+    }
+
+    /// Sends a kill that waits for load balancers one drain time from now.
+    pub(super) fn end_wait_for_balancers(&mut self, task_id: &TaskId, now: Now) {
+        // No kill is pending while the task is unreachable.
+        if let Some((agent_id, _)) = self.balancers.unconfirmed.remove(task_id)
             && self.kills.remove(task_id)
         {
             let at = now.mono + self.config.drain;

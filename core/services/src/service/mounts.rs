@@ -16,6 +16,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use tepui_core::ids::TaskId;
 use tepui_core::procedure::ProcedureId;
+use tepui_core::time::Time;
 use tepui_workload::Agent;
 
 /// Not stored.
@@ -26,6 +27,8 @@ pub(super) struct Mounting {
     pub host: Option<Arc<Agent>>,
     /// Whether the last offer of that agent did not fit.
     pub is_cramped: bool,
+    /// For a new named volume: since when the offers of its agent have lacked it.
+    pub missed_since: Option<Time>,
 }
 
 /// Whether a kill cannot reach this task, which keeps its record because it may still write.

@@ -78,6 +78,14 @@ fn the_tasks_of_a_removed_app_do_not_wait() {
 }
 
 #[test]
+fn a_kill_stops_waiting_when_its_app_is_removed() {
+    let (mut bench, _) = draining(&["a"]);
+    let removal = Change::DeleteApp(path("/web"));
+    bench.try_change(removal, true).expect("accepted");
+    assert_eq!(bench.reap(), 1);
+}
+
+#[test]
 fn an_export_has_the_moves_of_the_current_leader_only() {
     let mut bench = Bench::new();
     bench.deploy(&app("/web", 2));

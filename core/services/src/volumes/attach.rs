@@ -359,6 +359,7 @@ impl Volumes {
                 sizes: sizes_for(key, &stray, &definition.app).unwrap_or_default(),
                 has_volumes: true,
                 is_blank: false,
+                requested_at: None,
             };
             Detached {
                 agent: stray.agent,
@@ -369,6 +370,10 @@ impl Volumes {
             && let created_with = self.definition_of_unattached(key, turn.apps())
             && let Some(mut kept) = self.remove_kept(key, turn)
         {
+            if matches!(kept.retention, Retention::Unverified(_)) {
+                // It may have been wiped since the backup, and must not be created again then.
+                kept.past.requested_at = None;
+            }
             // A spare has never had a task. Record which volumes it has, because the app may have
             // more of them by the time of the launch.
             if kept.past.sizes.is_empty()

@@ -61,8 +61,14 @@ impl<'a> Apps<'a> {
     /// Whether a task mounts this reservation of the named volume `id`.
     pub(super) fn is_mounted(self, id: &PathId, key: &str) -> bool {
         let name = id.shown();
-        if self.named.site(&name).is_some_and(|site| *site.key == *key) {
-            return self.named.is_mounted(&name);
+        if let Some(site) = self.named.site(&name)
+            && *site.key == *key
+        {
+            // An unreachable task on another agent mounts an earlier copy.
+            let mut tasks = self.named.tasks(&name);
+            let others = self.named.foreign_users(&name);
+            return tasks.any(|(_, task)| task.agent_id == site.agent.id)
+                || others.is_some_and(|users| users.count > 0);
         }
         // Tasks do not record their reservation, but those on a replaced one were killed.
         let mut tasks = self.mounting_tasks(&name);

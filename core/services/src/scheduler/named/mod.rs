@@ -173,6 +173,7 @@ impl Services {
         Some(VolumeStatus {
             wants_offers: gate == Gate::Creating
                 || is_unverified
+                || service.may_be_uncreated()
                 || site.as_ref().is_some_and(must_grow),
             is_unsized: definition.app.is_unsized_volume(),
             site,

@@ -8,7 +8,7 @@ mod outlook;
 use super::{Services, Turn};
 use crate::catalog::Layout;
 use crate::definition::{Definition, PathId};
-use crate::service::{Gate, NetworkAccess, named_needs, needs};
+use crate::service::{Gate, NetworkAccess, Service, named_needs, needs};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
@@ -166,8 +166,24 @@ impl Services {
         bound
     }
 
+    fn repeat_lost_creations(&mut self, turn: &mut Turn<'_>) {
+        let defined = self.catalog.volumes(&PathId::root()).map(|one| &one.app.id);
+        let is_new = |id: &&PathId| {
+            self.services
+                .get(*id)
+                .is_some_and(Service::may_be_uncreated)
+        };
+        let ids = Vec::from_iter(defined.filter(is_new).cloned());
+        for id in ids {
+            if self.with_service(&id, turn, Service::repeat_lost_creation) == Some(true) {
+                self.touched.insert(id);
+            }
+        }
+    }
+
     /// Requests the named volumes that have no agent yet, as far as the offers allow.
     pub(in crate::scheduler) fn place_named_volumes(&mut self, turn: &mut Turn<'_>) {
+        self.repeat_lost_creations(turn);
         let mut unplaced: BTreeSet<PathId> = self.shared.named.unplaced.keys().cloned().collect();
         if unplaced.is_empty() {
             return;

@@ -52,6 +52,7 @@ impl Service {
             sizes,
             has_volumes: reservation.has_run,
             is_blank: reservation.is_blank,
+            requested_at: reservation.requested_at,
         };
         Some(Detached {
             agent: reservation.agent,
@@ -81,6 +82,7 @@ impl Service {
             is_unverified: false,
             existing: None,
             is_blank: past.is_blank,
+            requested_at: past.requested_at,
         };
         cx.shared.pool.count_volume(&reservation.agent.id);
         self.reservations.restore(Arc::clone(key), reservation);

@@ -60,6 +60,9 @@ pub(super) struct Reservation {
     /// See [`Past::is_blank`].
     #[serde(default)]
     is_blank: bool,
+    /// See [`Past::requested_at`].
+    #[serde(default)]
+    requested_at: Option<Wall>,
 }
 
 /// The sort key by which idle reservations are reused. Those stopped by a scale-down come last, the
@@ -95,6 +98,10 @@ pub struct Past {
     /// mounted for writing.
     #[serde(default)]
     pub is_blank: bool,
+    /// When a new named volume was requested, for as long as that request may not have reached its
+    /// agent. The master offers the volume even before that.
+    #[serde(default)]
+    pub requested_at: Option<Wall>,
 }
 
 /// A reservation that is being detached from an app, or attached to one.

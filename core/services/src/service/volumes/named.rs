@@ -13,6 +13,13 @@ use tepui_core::ids::{AgentId, UpdateId};
 use tepui_core::resources::Scalar;
 use tepui_workload::{Agent, Fit, Needs};
 
+/// A master stops offering the resources of an unresponsive agent well within this time. So a later
+/// offer of a new volume proves that its agent has created it.
+const CREATED_WITHIN_MILLIS: i64 = 10 * 60 * 1000;
+/// How long the offers of an agent must lack a new volume before its creation counts as lost. A
+/// single offer may have only a part of the agent's resources.
+const MISSED_FOR: Duration = Duration::from_secs(5);
+
 /// What an attached named volume reserves. The plain disk space beside the volume takes the place
 /// of an instance's CPUs and memory: after a rescue of the masters, it shows that the volume was
 /// attached.
@@ -46,10 +53,54 @@ impl Service {
             is_confirmed: false,
             past: Past {
                 is_blank: true,
+                requested_at: Some(cx.now.wall),
                 ..Past::default()
             },
         };
         self.attach(&Arc::from(key), requested, cx);
+    }
+
+    /// Whether this is a named volume whose agent may never have received the request to create it.
+    pub fn may_be_uncreated(&self) -> bool {
+        let mut all = self.reservations.all.values();
+        all.any(|one| one.requested_at.is_some() && one.is_confirmed && !one.is_unverified)
+    }
+
+    /// Creates a volume that [may be uncreated](Self::may_be_uncreated) again if its agent keeps
+    /// sending offers without it. Returns whether it is closed for that.
+    ///
+    /// It keeps its key, so the master refuses the creation if the volume exists after all.
+    pub fn repeat_lost_creation(&mut self, cx: &mut Context<'_>) -> bool {
+        let (Some(active), Some((key, reservation))) =
+            (&self.active, self.reservations.all.iter_mut().next())
+        else {
+            return false;
+        };
+        let shared = &mut *cx.shared;
+        let needs = named_needs(active, &shared.config);
+        let role = needs.role.as_ref().unwrap_or(&shared.config.role);
+        let agent_id = &reservation.agent.id;
+        if !shared.pool.has_offer_from(agent_id, role)
+            || shared.pool.offers_volume(key, agent_id).is_some()
+        {
+            return false;
+        }
+        let lost_at = *self.mounting.missed_since.get_or_insert(cx.now.mono) + MISSED_FOR;
+        if cx.now.mono < lost_at {
+            shared.pool.wake_at(lost_at);
+            return false;
+        }
+        let principal = shared.config.principal.as_deref();
+        if shared.pool.fit(cx.now, key, agent_id, &needs, principal) == Fit::Changed {
+            shared.pool.reuse(key, agent_id, &needs);
+            self.mounting.missed_since = None;
+            shared.pool.wake();
+        }
+        reservation.has_run = false;
+        reservation.requested_at = Some(cx.now.wall);
+        let key = Arc::clone(key);
+        self.store_reservation(&key, cx);
+        true
     }
 
     /// Handles an offer of the attached reservation: records that the volume exists, and creates or
@@ -65,6 +116,7 @@ impl Service {
             return;
         };
         let needs = named_needs(active, &cx.shared.config);
+        self.mounting.missed_since = None;
         let Some(volume) = offered.volumes.first() else {
             // Only a volume whose creation was lost is created again, never one that has existed.
             if !self.exists(key)
@@ -79,12 +131,14 @@ impl Service {
             }
             return;
         };
-        if let Some(reservation) = self.reservations.all.get_mut(key)
-            && (!reservation.has_run || reservation.sizes != [volume.size])
-        {
-            reservation.has_run = true;
-            reservation.sizes = vec![volume.size];
-            self.store_reservation(key, cx);
+        if let Some(reservation) = self.reservations.all.get_mut(key) {
+            let requested_at = &mut reservation.requested_at;
+            let proven = requested_at.take_if(|at| at.0 + CREATED_WITHIN_MILLIS < cx.now.wall.0);
+            if proven.is_some() || !reservation.has_run || reservation.sizes != [volume.size] {
+                reservation.has_run = true;
+                reservation.sizes = vec![volume.size];
+                self.store_reservation(key, cx);
+            }
         }
         if self.fit(key, agent_id, &needs, cx) == Fit::Cramped && !offered.has_other_resources {
             // The volume cannot grow, but must still be marked as attached.

@@ -130,6 +130,7 @@ impl Service {
             is_unverified: false,
             existing: None,
             is_blank: false,
+            requested_at: None,
         };
         let entry = self.reservations.all.entry(Arc::clone(key));
         let reservation = entry.or_insert_with(new);

@@ -107,6 +107,24 @@ fn a_lost_creation_is_repeated() {
 }
 
 #[test]
+fn a_volume_that_only_the_master_has_seen_is_created_again_but_no_older_one() {
+    for is_new in [true, false] {
+        let mut cluster = Cluster::new();
+        let empty = cluster.host.machines[0].total.clone();
+        cluster.deploy(shop(&["data"], &[]));
+        let key = cluster.key("/shop/data");
+        if !is_new {
+            cluster.host.bench.wait(DAY / 24);
+            cluster.run(1);
+        }
+        cluster.host.machines[0].total = empty;
+        cluster.run(10);
+        assert_eq!(cluster.key("/shop/data"), key);
+        assert_eq!(cluster.host.on_disk(0).contains(&key), is_new);
+    }
+}
+
+#[test]
 fn apps_wait_for_their_host_and_follow_its_new_id() {
     for state in [TaskState::Unreachable, TaskState::GoneByOperator] {
         let mut cluster = Cluster::with_config(Config {

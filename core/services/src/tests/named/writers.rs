@@ -130,6 +130,22 @@ fn an_unreachable_writer_of_a_removed_app_still_counts() {
 }
 
 #[test]
+fn an_unreachable_writer_of_an_earlier_copy_does_not_prevent_a_wipe() {
+    let mut cluster = Cluster::new();
+    let both = [("data", Access::Exclusive), ("more", Access::Exclusive)];
+    cluster.deploy(shop(&["data", "more"], &[mounting("/shop/db", 1, &both)]));
+    let lost = cluster.key("/shop/data");
+    cluster.host.add("other");
+    cluster.host.lose(0, TaskState::Unreachable);
+    cluster.deploy(Change::DeleteApp(path("/shop/db")));
+    assert!(cluster.wipe(&lost).is_err());
+    cluster.host.bench.request(Request::SetAside(lost)).unwrap();
+    cluster.run(6);
+    let current = cluster.key("/shop/data");
+    cluster.wipe(&current).unwrap();
+}
+
+#[test]
 fn a_task_without_a_record_delays_writers_on_its_agent() {
     let mut cluster = Cluster::with_db();
     let old = cluster.task("/shop/db");

@@ -192,6 +192,15 @@ fn after_an_earlier_release_or_a_rescue_both_volumes_of_an_exchange_are_kept() {
 }
 
 #[test]
+fn a_conversion_whose_definitions_have_become_invalid_says_why() {
+    let (mut host, _) = converting(Phase::Copying);
+    host.bench.config.volume_limits.each_mib = Some(10);
+    host.bench.fail_over();
+    let text = host.result().text;
+    assert!(text.contains("has limited them to 10 MiB"), "{text}");
+}
+
+#[test]
 fn a_named_volume_gets_another_name_in_all_its_apps() {
     let (mut host, _) = with_set();
     let taken = host.order(conversion(named("data"), &[(None, "files")]));

@@ -68,6 +68,25 @@ fn not_ready(why: &str) -> AgentError {
     failure(AgentErrorKind::NotReady, why)
 }
 
+fn describe(call: &AgentCall, result: &CallResult) -> String {
+    let what = match &call.request {
+        AgentRequest::ListBackups => String::from("lists backups"),
+        AgentRequest::DeleteBackup(id) => format!("deletes the backup {id}"),
+        AgentRequest::ExportBackup(id) => format!("exports the backup {id}"),
+        AgentRequest::ExportVolumes { volumes, .. } => format!("exports {}", volumes.key),
+        AgentRequest::StoreBackup { label, .. } => {
+            format!("stores the backup {} of {}", label.id, label.volume)
+        }
+        AgentRequest::Inspect(volumes) | AgentRequest::InspectAndReach(volumes, _) => {
+            format!("inspects {}", volumes.key)
+        }
+        AgentRequest::Fill(transfer, _) => format!("fills {}", transfer.spare.key),
+        AgentRequest::Exchange { transfer, .. } => format!("exchanges {}", transfer.spare.key),
+    };
+    let outcome = result.as_ref().map_or_else(|error| &*error.why, |_| "done");
+    format!("{} {what}: {outcome}", call.agent.hostname)
+}
+
 impl SiteOperator {
     /// Passes the leader's work to its driver. `may_poll` is set at regular intervals.
     pub(super) fn drive_agents(&mut self, cx: &mut Context<'_>, may_poll: bool) {
@@ -160,6 +179,12 @@ impl SiteOperator {
             return;
         };
         let result = self.answer(cx, &call);
+        if !matches!(call.request, AgentRequest::ListBackups) {
+            cx.note(|| describe(&call, &result));
+        }
+        if result.is_err() {
+            self.excuse_backup(&call, cx.now());
+        }
         if let Some(driver) = self.agents.driver.as_mut().filter(|one| one.term == term) {
             driver.jobs.on_result(id, result, Time::ZERO + cx.now());
             self.take_effects(cx);
@@ -290,6 +315,7 @@ impl SiteOperator {
                     .get(id)
                     .is_some_and(|one| one.host == *host)
                 {
+                    self.check_unneeded(cx, id);
                     self.agents.files.remove(id);
                     // The operator of apps checks the events.
                     self.agents.ledger.report(id);
@@ -300,8 +326,6 @@ impl SiteOperator {
             AgentRequest::ExportBackup(id) => {
                 let file = self.agents.files.get(id).filter(|one| one.host == *host);
                 let Some(rows) = file.map(|file| file.rows.clone()) else {
-                    // Its retention may have deleted it since the plan.
-                    self.spoil_restores_of(id);
                     return Err(failure(AgentErrorKind::Other, "it has no such backup"));
                 };
                 let content = Content {
@@ -330,11 +354,12 @@ impl SiteOperator {
         }
     }
 
-    fn spoil_restores_of(&mut self, backup_id: &str) {
-        for one in self.unfinished_mut() {
-            let mut copies = one.volumes.plan.iter().flat_map(|plan| &plan.copies);
-            if copies.any(|copy| copy.backup.iter().any(|own| *own.label.id == *backup_id)) {
-                one.has_met_trouble = true;
+    /// Checks that a backup does not expire while a restore needs it. A wipe spoils the restore.
+    fn check_unneeded(&self, cx: &mut Context<'_>, backup_id: &str) {
+        for one in self.running().filter(|one| !one.is_spoiled()) {
+            if one.volumes.is_before_swap(one) && one.volumes.reads_backup(backup_id) {
+                let found = format!("the backup {backup_id} is deleted, but {} needs it", one.id);
+                cx.violate(CALLS, found);
             }
         }
     }

@@ -4,8 +4,8 @@ use super::view::{id_of, owner_of, owner_of_key};
 use super::watched::Decision;
 use super::{Context, SiteOperator};
 use crate::operator::model::{
-    AppSpec, CopyState, Expectation, JOB_VOLUMES, Order, Owner, SiteFile, SiteOrder, Usage,
-    Verdict, Work,
+    AppSpec, CopyRow, CopyState, Expectation, JOB_VOLUMES, Order, Owner, SiteFile, SiteOrder,
+    Usage, Verdict, Work,
 };
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -226,7 +226,7 @@ impl SiteOperator {
             Err(error)
                 if problem.is_empty()
                     && !matches!(order, SiteOrder::Undelete { .. })
-                    && self.is_idle(&copy.owner, copy.host.as_deref(), decision, cx.now()) =>
+                    && self.is_idle(copy, decision, cx.now()) =>
             {
                 Err((REFUSALS, format!("{order:?} gets {error:?}")))
             }
@@ -234,14 +234,9 @@ impl SiteOperator {
         }
     }
 
-    /// Whether no task can have used the owner's volumes lately.
-    fn is_idle(
-        &self,
-        owner: &Owner,
-        host: Option<&str>,
-        decision: &Decision,
-        now: Duration,
-    ) -> bool {
+    /// Whether the scheduler can know that no task uses the volumes of the copy's owner.
+    fn is_idle(&self, copy: &CopyRow, decision: &Decision, now: Duration) -> bool {
+        let owner = &copy.owner;
         let file = &decision.before.file;
         let has_apps = file.apps.contains_key(owner.name()) || !file.users(owner.name()).is_empty();
         !has_apps
@@ -249,7 +244,8 @@ impl SiteOperator {
             && decision.before.deployments.is_empty()
             && self.weather.is_calm(now)
             && self.weather.are_all_steady(now)
-            && host.is_some()
+            // A writer on an agent that has not returned may still run.
+            && (copy.host.iter()).any(|host| self.weather.has_id(host, &copy.agent_id))
             && !self.is_changing(owner, now)
     }
 
@@ -302,9 +298,7 @@ impl SiteOperator {
             }
             SiteOrder::Undelete { key, .. } => {
                 cx.probe("site.volume-undeleted");
-                if let Some(host) = before.copy(key).and_then(|copy| copy.host.as_ref()) {
-                    self.rows.choose(key, host);
-                }
+                self.rows.choose(key);
                 self.touch(&owner_of_key(key), after, false, now);
             }
             SiteOrder::Kill(id) => {
@@ -361,9 +355,7 @@ impl SiteOperator {
             let is_removed =
                 before.volumes.contains_key(name) && !decision.after.volumes.contains_key(name);
             let mut apps = one.volumes.stopped_apps.iter();
-            let is_replaced = apps.any(|app| {
-                build(before, app).is_some() && build(before, app) != build(&decision.after, app)
-            });
+            let is_replaced = apps.any(|app| build(before, app) != build(&decision.after, app));
             let continues = leader.procedure(now, &one.id).is_some_and(|view| {
                 view.view.procedure.is_running() && view.view.procedure.phase != Phase::Undoing
             });

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tepui_core::procedure::Phase;
 use tepui_core::resources::Scalar;
-use tepui_services::{PathId, Retention, Services, VolumeState};
+use tepui_services::{AgentCall, AgentRequest, PathId, Retention, Services, VolumeState};
 
 /// The scheduler finds a host for backups within this time after its return.
 const FOUND_WITHIN: Duration = Duration::from_secs(35);
@@ -78,7 +78,15 @@ impl SiteOperator {
         for key in Vec::from_iter(gone.map(|(key, _)| key.clone())) {
             cx.probe("site.volume-deleted");
             let is_calm = self.weather.is_calm(cx.now());
-            if let Some(user) = self.users_of(&key).next().filter(|_| is_calm) {
+            // The scheduler gives up the tasks on a replaced copy while their host is away.
+            let is_given_up = |user: &Running| {
+                self.rows.wiped.contains(&key)
+                    && user.started < self.weather.hosts[&user.host].unsteady_at
+            };
+            if let Some(user) = self
+                .users_of(&key)
+                .find(|user| is_calm && !is_given_up(user))
+            {
                 let found = format!("{key} is deleted while {user:?} uses it");
                 return Err(("site.only-a-wipe-deletes-data", found));
             }
@@ -179,7 +187,48 @@ impl SiteOperator {
             return true;
         };
         let is_moved = is_movable(name) && self.running().any(|one| one.host_work.is_some());
-        !app.is_broken && !is_moved && self.is_usable(cx, &Owner::App(name.into()), site)
+        !app.is_broken
+            && !is_moved
+            && !self.awaits_outdated_writer(name, site)
+            && self.is_usable(cx, &Owner::App(name.into()), site)
+    }
+
+    /// Whether another app writes to a volume that this one needs. A forced change leaves such
+    /// outdated tasks running if it cancels their app's deployment.
+    fn awaits_outdated_writer(&self, name: &str, site: &SiteView) -> bool {
+        let app = &site.file.apps[name];
+        self.processes.values().any(|process| {
+            let is_left_alone = process.app.as_ref().is_some_and(|other| {
+                other != name
+                    && site
+                        .file
+                        .apps
+                        .get(other)
+                        .is_some_and(|own| own.instances > 0)
+                    && !site.deployments.contains_key(other)
+            });
+            is_left_alone
+                && process.keys().any(|key| {
+                    let usages = process
+                        .usage_of(key)
+                        .zip(app.usage(owner_of_key(key).name()));
+                    usages.is_some_and(|(theirs, own)| theirs.excludes(own))
+                })
+        })
+    }
+
+    /// Whether the agent of the owner's listed volume has never received its creation.
+    fn is_uncreated(&self, cx: &Context<'_>, owner: &Owner, site: &SiteView) -> bool {
+        let Some(home) = site.home(owner).filter(|_| self.rescued_at.is_none()) else {
+            return false;
+        };
+        // Until an offer has confirmed it, the scheduler waits for a longer timeout.
+        home.is_confirmed
+            && home.host.as_ref().is_some_and(|host| {
+                self.weather.is_in_service(host, cx.now())
+                    && self.weather.has_id(host, &home.agent_id)
+                    && has_volume(cx, host, &home.key) == Some(false)
+            })
     }
 
     fn duties_of_apps(&self, cx: &Context<'_>, leader: &Services, site: &SiteView) -> Vec<Duty> {
@@ -239,6 +288,10 @@ impl SiteOperator {
         let mut due = Vec::new();
         for (name, spec) in &site.file.volumes {
             let owner = Owner::Volume(name.clone());
+            if self.is_uncreated(cx, &owner, site) {
+                let volume = name.clone();
+                due.push(Duty::Open { volume });
+            }
             if !self.is_usable(cx, &owner, site) {
                 continue;
             }
@@ -297,6 +350,23 @@ impl SiteOperator {
         let is_covered = files
             .any(|file| *file.stored.label.volume == *key && now < file.made_at + BACKUP_EVERY);
         is_active && has_target && !is_covered
+    }
+
+    /// Restarts the wait for a backup whose call a recent fault has failed. The scheduler repeats
+    /// it only after a delay.
+    pub(super) fn excuse_backup(&mut self, call: &AgentCall, now: Duration) {
+        let key = match &call.request {
+            AgentRequest::ExportVolumes { volumes, .. } => volumes.key.to_string(),
+            AgentRequest::StoreBackup { label, .. } => label.volume.to_string(),
+            _ => return,
+        };
+        let weather = &self.weather;
+        let mut hosts = weather.hosts.keys();
+        if hosts.any(|host| !weather.is_steady(host, now) && !weather.is_lost(host, now))
+            || self.is_changing(&owner_of_key(&key), now)
+        {
+            self.duties.remove(&Duty::BackUp { key });
+        }
     }
 
     fn duties_of_disks(&self, cx: &Context<'_>, leader: &Services, site: &SiteView) -> Vec<Duty> {

@@ -255,6 +255,27 @@ impl SiteOperator {
         Some(places)
     }
 
+    /// Whether a patient operator leaves this order out, because its result could not be judged.
+    pub(super) fn is_too_early(&self, order: &Order, now: Duration) -> bool {
+        let Order::Start(order) = order else {
+            return false;
+        };
+        if !self.is_patient || order.work.owner().is_some() {
+            return false;
+        }
+        let weather = &self.weather;
+        let is_certain = |name: &String| weather.is_steady(name, now) || weather.is_lost(name, now);
+        let is_rival = |one: &Tracked| {
+            one.host_work.is_some()
+                && one.order.id != order.id
+                && one.is_recent(now, REPORT_TAKES)
+                && one.age(now) < DRAIN_TAKES
+        };
+        !weather.is_calm(now)
+            || !weather.hosts.keys().all(is_certain)
+            || self.operations.values().any(is_rival)
+    }
+
     pub(super) fn start_host_work(&mut self, cx: &mut Context<'_>, mut one: Tracked) {
         let now = cx.now();
         let order = self.host_order(cx, &mut one);
@@ -478,13 +499,18 @@ impl SiteOperator {
         if work.master.is_some() && master.log().membership().count() == 1 {
             required = Some(String::from("its host has the only master"));
         }
+        if matches!(&work.order, HostOrder::Rebalance(plan) if plan.moves.is_empty()) {
+            required = Some(String::from("it has no move"));
+        }
         let others = self.operations.values().filter(|other| other.id != one.id);
         for other in others.filter(|other| other.is_recent(now, REPORT_TAKES)) {
             if let Some(own) = &other.host_work {
                 let only_waits = own.order.kind() == Kind::Drain
                     && other.phase == Some(Phase::Draining)
                     && other.phase_since < one.sent_at;
-                let is_same_host = !other.lost_hosts.is_disjoint(&one.lost_hosts);
+                let is_same_host = matches!((&own.order, &work.order),
+                    (HostOrder::Remove(first), HostOrder::Remove(second))
+                        if first.host == second.host);
                 is_possible |=
                     is_same_host || (!only_waits && !own.order.agents().is_disjoint(&agents));
             } else if work.is_in_the_way_of(other, one) {

@@ -31,7 +31,7 @@ mod weather;
 
 pub(crate) use jobs::MountingJobs;
 
-use super::observe::{volume_id, volume_ids};
+use super::observe::volume_id;
 use crate::operator::model::{
     APPS_ROLE, CopyState, HostRow, Operator, Order, Overview, Owner, SiteOrder, Verdict,
 };
@@ -45,7 +45,7 @@ use tepui_core::model::FrameworkInfo;
 use tepui_core::procedure::Phase;
 use tepui_core::resources::Role;
 use tepui_core::rng::Rng;
-use tepui_core::scheduler::replicated::{Entries, Failure, RESCUED};
+use tepui_core::scheduler::replicated::{Entries, Failure};
 use tepui_services::{
     Answer, Config, Event, Output, ProbeOutcome, ProbeResult, Reclaim, Reply, Request, Response,
     Services, VolumeLimits,
@@ -112,6 +112,8 @@ pub(crate) struct SiteOperator {
     defaults: tepui_workload::Defaults,
     /// The chance of a blow in each phase of an operation, in sixteenths.
     aim_rate: u64,
+    /// Whether operations about hosts start only in a quiet cluster, so that they must succeed.
+    is_patient: bool,
     rng: Rng,
     operator: Operator,
     stage: Stage,
@@ -124,6 +126,8 @@ pub(crate) struct SiteOperator {
     judged: (Option<u64>, usize),
     /// Its count of writes when its records were last read, if it had stored them by then.
     records_read: Option<(u64, bool)>,
+    /// The term and the count of writes of the last listing that was checked.
+    listing_checked: (Option<u64>, u64),
     host_records_written: u64,
     weather: weather::Weather,
     last_identity: u64,
@@ -174,7 +178,7 @@ impl SiteOperator {
         let all = self.operations.iter();
         let open = all.filter(|(_, one)| one.is_running() || one.volumes.is_unsettled);
         Some(Overview {
-            site: view::site_view(services(cx)?, self.limit_mib),
+            site: cx.leader()?.listing()?.clone(),
             hosts: self.weather.hosts.iter().map(host).collect(),
             operations: open.map(|(id, _)| id.clone()).collect(),
             inactive_agents: self.weather.inactive_agents(),
@@ -217,13 +221,13 @@ impl SiteOperator {
             // A rescue has replaced its entries.
             cx.abdicate();
         }
-        let Some(leader) = services(cx) else {
+        let Some((leader, watched)) = services(cx).zip(cx.leader()) else {
             return Ok(());
         };
         self.drive_agents(cx, true);
         self.attend_uploads(cx);
         self.balance(cx);
-        let site = view::site_view(leader, self.limit_mib);
+        let site = watched.listing().expect("it has a scheduler");
         for app in site.deployments.keys() {
             let set = site.file.set_of(&Owner::App(app.clone()));
             self.changed_at
@@ -231,9 +235,12 @@ impl SiteOperator {
         }
         // A deposed leader's state says nothing about the masters' directory.
         if cx.is_stored() && cx.is_subscribed() && self.weather.is_calm(now) {
-            self.check_listing(leader, &site)?;
+            let version = (cx.term(), watched.writes);
+            if std::mem::replace(&mut self.listing_checked, version) != version {
+                self.check_listing(leader, site)?;
+            }
         }
-        self.check_duties(cx, leader, &site)
+        self.check_duties(cx, leader, site)
     }
 
     /// A host whose removal has ended joins again, with its disk.
@@ -281,7 +288,10 @@ impl SiteOperator {
             Stage::Random if overview.site.file.apps.is_empty() => {
                 orders.extend(self.operator.deploy_site(&overview));
             }
-            Stage::Random => orders.extend((0..4).find_map(|_| self.operator.draw(&overview))),
+            Stage::Random => orders.extend((0..4).find_map(|_| {
+                let order = self.operator.draw(&overview)?;
+                (!self.is_too_early(&order, cx.now())).then_some(order)
+            })),
             Stage::Repairing(since) => orders = self.repair(cx, since, &overview),
             Stage::Removing(since) => orders = self.remove_all(cx, since, &overview),
         }
@@ -347,6 +357,15 @@ impl SiteOperator {
         orders
     }
 
+    /// Whether a rescue has lost the record of a volume from before a teardown. It then looks like
+    /// another scheduler's.
+    fn is_orphan(&self, cx: &Context<'_>, key: &str) -> bool {
+        let site = cx.leader().and_then(Watched::listing);
+        self.was_torn_down
+            && self.rescued_at.is_some()
+            && site.is_some_and(|site| site.copy(key).is_none())
+    }
+
     /// Judges the leader's new decisions, and reads its records if they have changed.
     fn follow_leader(&mut self, cx: &mut Context<'_>) -> Verdict {
         let Some(leader) = cx.leader() else {
@@ -385,6 +404,7 @@ impl Users for SiteOperator {
             limit_mib: rng.chance(1, 5).then_some(70),
             defaults: crate::draw_defaults(&rng),
             aim_rate: [0, 2, 4, 8][rng.below(4) as usize],
+            is_patient: rng.chance(1, 2),
             operator: Operator::of_site(rng.fork("orders"), settings.host_weight),
             rng,
             stage: Stage::Random,
@@ -394,6 +414,7 @@ impl Users for SiteOperator {
             operations: BTreeMap::new(),
             judged: (None, 0),
             records_read: None,
+            listing_checked: (None, 0),
             host_records_written: 0,
             weather: weather::Weather::default(),
             last_identity: 0,
@@ -508,9 +529,7 @@ impl Users for SiteOperator {
 
     fn on_leader(&mut self, cx: &mut Context<'_>, _term: u64) {
         self.weather.lose_leader(cx.now());
-        let is_rescued = cx
-            .leader()
-            .is_some_and(|one| one.inner.entries().contains_key(RESCUED));
+        let is_rescued = cx.leader().is_some_and(|one| one.is_rescued);
         if let Some(((leader, now), framework_id)) =
             services(cx).zip(cx.leader_now()).zip(cx.framework_id())
             && is_rescued
@@ -585,7 +604,8 @@ impl Users for SiteOperator {
             let Some(reserved) = cx.reserved_on(name) else {
                 return Some(format!("{name} does not run"));
             };
-            if let Some(key) = reserved.iter().find_map(volume_id) {
+            let mut keys = reserved.iter().filter_map(volume_id);
+            if let Some(key) = keys.find(|key| !self.is_orphan(cx, key)) {
                 return Some(format!("{name} still reserves for {key}"));
             }
         }
@@ -596,5 +616,6 @@ impl Users for SiteOperator {
 
 /// Whether the host has the volume; `None` while its agent does not run.
 fn has_volume(cx: &Context<'_>, host: &str, key: &str) -> Option<bool> {
-    Some(volume_ids(cx.reserved_on(host)?).contains(key))
+    let mut all = cx.reserved_on(host)?.iter();
+    Some(all.any(|item| item.kind.volume().is_some() && volume_id(item) == Some(key)))
 }

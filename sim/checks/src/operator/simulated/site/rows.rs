@@ -42,6 +42,8 @@ pub(super) struct Rows {
     /// The volumes whose rows the operator no longer expects to find.
     given_up: BTreeSet<String>,
     pub wiped: BTreeSet<String>,
+    /// The chosen volumes that have no entry in `disks`. They may be lost with their disk.
+    chosen: BTreeSet<String>,
     /// The own volumes of removed apps.
     pub expiring: BTreeSet<String>,
     last_row: u32,
@@ -51,6 +53,7 @@ impl Rows {
     pub fn content(&mut self, key: &str, host: &str) -> &mut Content {
         self.disks.entry(key.to_owned()).or_insert_with(|| Content {
             host: host.to_owned(),
+            is_chosen: self.chosen.remove(key),
             ..Content::default()
         })
     }
@@ -96,8 +99,11 @@ impl Rows {
     }
 
     /// Records that the operator wants the volume's owner to use it.
-    pub fn choose(&mut self, key: &str, host: &str) {
-        self.content(key, host).is_chosen = true;
+    pub fn choose(&mut self, key: &str) {
+        match self.disks.get_mut(key) {
+            Some(content) => content.is_chosen = true,
+            None => drop(self.chosen.insert(key.to_owned())),
+        }
         self.given_up.remove(key);
     }
 

@@ -77,6 +77,8 @@ pub(super) struct Tracked {
     /// When a leader ended it. That may not be stored.
     pub ended_at: Option<Duration>,
     stored_end: Option<End>,
+    /// Whether the last stored record was that of an unsettled conversion.
+    pub may_settle: bool,
     /// The true time at which the deadline has passed for the current leader at the latest.
     due_at: Duration,
     overdue: Duration,
@@ -115,6 +117,7 @@ impl Tracked {
             phase_since: now,
             ended_at: None,
             stored_end: None,
+            may_settle: false,
             due_at: now,
             overdue: Duration::ZERO,
             volumes: VolumeWorkState::default(),
@@ -165,7 +168,11 @@ impl Tracked {
         now: Duration,
     ) -> Result<Progress, (&'static str, String)> {
         let id = &self.id;
-        if self.stored_end.is_some() && self.stored_end != record.end && !self.is_void {
+        // The text of an unsettled conversion changes when it settles, but not its outcome.
+        let outcome_of = |end: &Option<End>| end.as_ref().map(|end| end.outcome);
+        let is_kept = self.stored_end == record.end
+            || (self.may_settle && outcome_of(&self.stored_end) == outcome_of(&record.end));
+        if self.stored_end.is_some() && !is_kept && !self.is_void {
             let found = format!("the result of {id} has changed to {:?}", record.end);
             return Err(("operations.are-never-forgotten", found));
         }

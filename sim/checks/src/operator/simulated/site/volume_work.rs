@@ -30,6 +30,8 @@ pub(super) struct VolumeWorkState {
     /// The apps and volumes that no other operation may change meanwhile.
     pub scope: BTreeSet<Owner>,
     pub stopped_apps: BTreeSet<String>,
+    /// Those of them whose definitions use its subject, and not only their earlier tasks.
+    defined_users: Vec<String>,
     /// Whether an order has scaled one of its apps or killed a task, or one was not ready at first.
     pub is_touched: bool,
     /// Whether it has reached a phase in which it may stop tasks.
@@ -47,6 +49,11 @@ impl VolumeWorkState {
     /// The keys of all its volumes.
     pub fn keys(&self) -> impl Iterator<Item = &String> {
         self.pairs.keys().chain(self.pairs.values().flatten())
+    }
+
+    pub fn reads_backup(&self, id: &str) -> bool {
+        let mut copies = self.plan.iter().flat_map(|plan| &plan.copies);
+        copies.any(|copy| copy.backup.iter().any(|own| *own.label.id == *id))
     }
 
     pub fn is_before_swap(&self, one: &Tracked) -> bool {
@@ -121,10 +128,21 @@ impl SiteOperator {
             let app = before.file.apps.get(member.name());
             one.volumes.is_touched |= app.is_some_and(|app| app.is_broken || app.only_on.is_some());
         }
+        if matches!(one.order.work, Work::Convert { .. }) {
+            // An app whose volumes are on two hosts cannot start, and a conversion moves none.
+            let mut homes = scope.iter().filter_map(|member| before.home(member));
+            one.volumes.is_touched |= homes.any(|home| home.agent_id != plan.target.as_str());
+        }
         for other in self.operations.values_mut() {
             let overlaps = match &other.host_work {
                 Some(work) => work.is_in_the_way_of(&one, other),
-                None => !other.volumes.scope.is_disjoint(&scope),
+                None => {
+                    // Each conversion adds a volume, and both together may exceed the limit.
+                    let share_limit = self.limit_mib.is_some()
+                        && matches!(one.order.work, Work::Convert { .. })
+                        && matches!(other.order.work, Work::Convert { .. });
+                    share_limit || !other.volumes.scope.is_disjoint(&scope)
+                }
             };
             if overlaps && (other.is_recent(now, Duration::ZERO) || other.volumes.is_unsettled) {
                 other.spoil();
@@ -138,6 +156,10 @@ impl SiteOperator {
         apps.extend(one.order.work.owner().cloned());
         apps.retain(|owner| matches!(owner, Owner::App(_)) && !plan.copies.is_empty());
         one.volumes.stopped_apps = apps.iter().map(|app| app.name().to_owned()).collect();
+        let subject = one.order.work.owner().map_or("", Owner::name);
+        let users = before.file.apps.iter();
+        let users = users.filter(|(name, app)| *name == subject || app.usage(subject).is_some());
+        one.volumes.defined_users = users.map(|(name, _)| name.clone()).collect();
         one.volumes.scope = scope;
         one.volumes.plan = Some(Arc::clone(plan));
         self.operations.insert(id.to_owned(), one);
@@ -170,6 +192,9 @@ impl SiteOperator {
             .get_mut(id)
             .expect("the operator has sent it");
         let progress = one.update(procedure, cx.is_stored(), cx.now())?;
+        if cx.is_stored() {
+            one.may_settle = view.is_unsettled;
+        }
         let was_unsettled = std::mem::replace(&mut one.volumes.is_unsettled, view.is_unsettled);
         if was_unsettled && !view.is_unsettled {
             let scope = one.volumes.scope.iter();
@@ -189,6 +214,7 @@ impl SiteOperator {
             }
         }
         if progress.is_new_phase {
+            cx.note(|| format!("{id} is {}: {:?}", procedure.phase.name(), view.volumes));
             self.on_volume_phase(view)?;
             if procedure.is_running() {
                 self.aim(cx, id, procedure.phase);
@@ -320,7 +346,10 @@ impl SiteOperator {
             let previous = source.as_ref().and_then(|key| site.copy(key));
             let is_kept = previous.is_some_and(|copy| copy.state == CopyState::Replaced);
             let must_be_kept = source.is_some() && !matches!(one.order.work, Work::Convert { .. });
-            if is_kept != must_be_kept && !one.is_spoiled() {
+            let is_wiped = source
+                .as_ref()
+                .is_some_and(|key| self.rows.wiped.contains(&**key));
+            if is_kept != must_be_kept && !is_wiped && !one.is_spoiled() {
                 return wrong(format!("its source is listed as {previous:?}"));
             }
             if !one.is_spoiled() && !one.volumes.is_touched {
@@ -333,8 +362,12 @@ impl SiteOperator {
             let file = &site.file;
             let name = from.name();
             let remains = file.volumes.contains_key(name) || file.has_own_volume(name);
-            let mut apps = one.volumes.stopped_apps.iter();
-            let are_mounted = apps.all(|app| file.apps[app].usage(to).is_some());
+            let mut apps = one
+                .volumes
+                .defined_users
+                .iter()
+                .map(|app| file.apps.get(app));
+            let are_mounted = apps.all(|app| app.is_some_and(|app| app.usage(to).is_some()));
             if remains || !file.volumes.contains_key(to) || !are_mounted {
                 return wrong(format!("the definitions are {file:?}"));
             }

@@ -4,6 +4,7 @@
 use super::super::rescuable::{Input, Rescuable};
 use super::view::{file_of, site_view};
 use crate::operator::model::{Order, SiteFile, SiteView};
+use std::cell::OnceCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tepui_core::ids::{AgentId, TaskId};
@@ -11,7 +12,7 @@ use tepui_core::invariant::{Cost, Invariant};
 use tepui_core::message::directives::{Directives, SchedulerReport};
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::Event;
-use tepui_core::scheduler::replicated::{Entries, Replicated, Step};
+use tepui_core::scheduler::replicated::{Entries, RESCUED, Replicated, Step};
 use tepui_core::time::{Now, Time};
 use tepui_core::wire::DecodeError;
 use tepui_services::{
@@ -58,6 +59,12 @@ pub(crate) struct Watched {
     pub(super) decisions: Vec<Decision>,
     /// How many steps have written the record of an operation.
     pub(super) record_writes: u64,
+    /// Whether it has started from a backup of the masters.
+    pub(super) is_rescued: bool,
+    /// The view as of the last write.
+    listing: OnceCell<SiteView>,
+    /// How many steps have written anything.
+    pub(super) writes: u64,
     evacuated: BTreeSet<AgentId>,
     limit_mib: Option<u64>,
 }
@@ -77,7 +84,21 @@ impl Watched {
         self.inner.services()
     }
 
+    /// The view of the site. Whether a task is ready may be outdated, because that is not stored.
+    pub(super) fn listing(&self) -> Option<&SiteView> {
+        let services = self.services()?;
+        Some(
+            self.listing
+                .get_or_init(|| site_view(services, self.limit_mib)),
+        )
+    }
+
     fn count_writes(&mut self, step: &Step<Output>) {
+        if step.writes.is_empty() {
+            return;
+        }
+        self.writes += 1;
+        self.listing.take();
         let mut keys = step.writes.keys();
         if keys.any(|key| key.starts_with("step:operation:")) {
             self.record_writes += 1;
@@ -92,7 +113,7 @@ impl Watched {
         step: &mut Step<Output>,
     ) -> Option<Answer> {
         let services = self.services()?;
-        let before = site_view(services, self.limit_mib);
+        let before = self.listing()?.clone();
         let operations = services.procedures(now);
         let backups = services.backups();
         let is_searching = services.is_searching();
@@ -133,6 +154,9 @@ impl Replicated for Watched {
             inner: Rescuable::restore(config, now, term, rng, entries)?,
             decisions: Vec::new(),
             record_writes: 0,
+            is_rescued: entries.contains_key(RESCUED),
+            listing: OnceCell::new(),
+            writes: 0,
             evacuated: BTreeSet::new(),
             limit_mib: config.volume_limits.each_mib,
         })

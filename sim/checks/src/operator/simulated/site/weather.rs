@@ -99,7 +99,13 @@ impl Weather {
                 host.mark = state.marks.get(id).copied();
                 host.has_maintenance = state.machines.keys().any(|one| one.hostname == *name);
                 let is_connected = leading.known_agents().any(|one| one == (id, true));
-                is_steady = is_connected && usable.contains_key(id) && !self.asked.contains(id);
+                // After a new disk, the masters count on the previous agent until its timeout.
+                let mut admitted = master.registry().admitted().iter();
+                let has_twin = admitted.any(|(own, one)| own != id && one.info.hostname == *name);
+                is_steady = is_connected
+                    && !has_twin
+                    && usable.contains_key(id)
+                    && !self.asked.contains(id);
                 is_expected = host.is_running || master.registry().admitted().contains_key(id);
             }
             if !is_steady || has_restarted || host.is_unmounted || host.has_maintenance {
