@@ -130,6 +130,9 @@ impl Decisions {
             }
             self.seen.insert(id, view.tasks);
         }
+        for tasks in before.values() {
+            self.timeouts.on_removed(now, tasks);
+        }
         truth.restarted.extend(before.into_keys());
     }
 

@@ -38,6 +38,8 @@ struct Watch {
     must_drain: bool,
     /// Whether a load balancer was registered when the kill was announced.
     is_balanced: bool,
+    /// When the task's app was removed. Load balancers no longer see it then, and cannot confirm.
+    removed_at: Option<Time>,
     /// For each check, when the task was last probed in its current state.
     probed_at: BTreeMap<CheckId, Time>,
 }
@@ -125,6 +127,7 @@ impl Timeouts {
                     up_since: None,
                     must_drain: is_running(task) && before.is_some_and(is_running),
                     is_balanced: self.has_balancer,
+                    removed_at: None,
                     probed_at: BTreeMap::new(),
                 };
                 self.watches.insert(task.id.clone(), watch);
@@ -137,6 +140,15 @@ impl Timeouts {
             }
         }
         Ok(())
+    }
+
+    /// Called when the app of these tasks is no longer listed.
+    pub fn on_removed(&mut self, now: Now, tasks: &Tasks) {
+        for id in tasks.keys() {
+            if let Some(watch) = self.watches.get_mut(id) {
+                watch.removed_at = Some(now.mono);
+            }
+        }
     }
 
     fn none_is_early(&self, now: Now, view: &AppView, task: &Task, before: &Task) -> Verdict {
@@ -206,7 +218,8 @@ impl Timeouts {
             Some(watch) if watch.must_drain => {
                 let mut drained = now.mono.since(watch.since);
                 if watch.is_balanced && self.has_balancer && drained + SLACK < CONFIRMED_AFTER {
-                    drained = drained.min(confirmed_for);
+                    let removed_for = watch.removed_at.map(|at| now.mono.since(at));
+                    drained = drained.min(confirmed_for.max(removed_for.unwrap_or_default()));
                 }
                 not_early(task, "is signalled", drained, self.config.drain)
             }
