@@ -30,7 +30,7 @@ impl Service {
             self.kill_some(usize::MAX, is_alive, order, KillCause::Removed, cx);
             // An earlier kill may wait for load balancers, which no longer see its task.
             for task_id in self.tasks.all().keys() {
-                cx.shared.end_wait_for_balancers(task_id, cx.now);
+                cx.shared.skip_load_balancers(task_id, cx.now);
             }
             self.missing = 0;
             self.dequeue(cx.shared);

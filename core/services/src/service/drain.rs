@@ -180,8 +180,20 @@ impl Shared {
         }
     }
 
+    /// Lets the kill of a task whose app is removed wait only for the cluster network. The app may
+    /// be created again, with an address that the hosts still translate to this task.
+    pub(super) fn skip_load_balancers(&mut self, task_id: &TaskId, now: Now) {
+        let Some((_, names)) = self.balancers.unconfirmed.get_mut(task_id) else {
+            return;
+        };
+        names.retain(|name| **name == *NETWORK_BALANCER);
+        if names.is_empty() {
+            self.end_wait_for_balancers(task_id, now);
+        }
+    }
+
     /// Sends a kill that waits for load balancers one drain time from now.
-    pub(super) fn end_wait_for_balancers(&mut self, task_id: &TaskId, now: Now) {
+    fn end_wait_for_balancers(&mut self, task_id: &TaskId, now: Now) {
         // No kill is pending while the task is unreachable.
         if let Some((agent_id, _)) = self.balancers.unconfirmed.remove(task_id)
             && self.kills.remove(task_id)
