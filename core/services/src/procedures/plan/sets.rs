@@ -237,7 +237,9 @@ impl<'a> Planner<'a> {
             // An app that stays on its agent reuses the CPUs and memory of its tasks.
             let named = self.view.apps.named;
             let stays = |name: &str| named.site(name).is_some_and(|site| site.agent.id == *to);
-            if self.instances_of(id) > 0 && !app.mounted_names().into_iter().all(stays) {
+            // Only earlier tasks of the app may mount the members. It does not follow them then.
+            let follows = (members.iter()).any(|one| app.access_to(&one.id().shown()).is_some());
+            if follows && self.instances_of(id) > 0 && !app.mounted_names().into_iter().all(stays) {
                 demand.apps.push((app, self.instances_of(id)));
             }
         }
