@@ -197,9 +197,11 @@ impl Services {
                 task.kill.is_none() && self.is_movable(task) && taken.insert(task.id.clone())
             }),
         };
+        // A task that is being killed may end during the move.
+        let on_target = self.tasks_on(&one.to).filter(is_own);
         MoveProgress {
             task_id: task.map(|task| task.id.clone()),
-            on_target: self.tasks_on(&one.to).filter(is_own).count() as u32,
+            on_target: on_target.filter(|task| task.kill.is_none()).count() as u32,
         }
     }
 }

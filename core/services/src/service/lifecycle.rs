@@ -255,7 +255,7 @@ impl Service {
         cx.shared.balancers.forget_task(task_id);
         cx.shared.evacuations.on_task_ended(task_id);
         cx.shared.named.remove_task(&task);
-        self.moves.on_task_ended(task_id);
+        self.update_moves_without(&task, cx);
         self.stop_checks(&task, cx.shared);
         if let Some(on_agent) = cx.shared.by_agent.get_mut(&task.agent.id) {
             on_agent.remove(task_id);

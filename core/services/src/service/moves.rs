@@ -5,6 +5,7 @@
 
 use super::tasks::Class;
 use super::{Context, Service, Timer};
+use crate::api::Task;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -42,11 +43,6 @@ impl Moves {
     pub(super) fn contains(&self, task_id: &TaskId) -> bool {
         self.leases.contains_key(task_id) || self.drained.contains(task_id)
     }
-
-    /// A lease stays, because its replacement may still wait for the target agent.
-    pub(super) fn on_task_ended(&mut self, task_id: &TaskId) {
-        self.drained.remove(task_id);
-    }
 }
 
 impl Service {
@@ -61,8 +57,25 @@ impl Service {
         let lease = entry.or_insert(Move { target, until });
         lease.until = lease.until.max(until);
         self.tasks.modify(task_id, |task| task.is_evacuating = true);
-        // All moves of the app share one timer, so do not postpone it if it is already set to an
-        // earlier time.
+        self.set_move_timer(cx);
+    }
+
+    /// A lease of the task stays, because its replacement may still wait for the target agent.
+    pub(super) fn update_moves_without(&mut self, ended: &Task, cx: &mut Context<'_>) {
+        self.moves.drained.remove(&ended.id);
+        if ended.started_at.is_some() || ended.kill.is_some() || ended.is_evacuating {
+            return;
+        }
+        // The launch of a replacement can be lost, for example with the leading master.
+        let mut leases = self.moves.leases.values_mut();
+        if let Some(lease) = leases.find(|one| one.until == Time::MAX && one.target.is_none()) {
+            lease.target = Some((ended.agent.id.clone(), cx.now.mono + TARGET_TIMEOUT));
+            self.set_move_timer(cx);
+        }
+    }
+
+    /// All moves of the app share one timer, so an earlier time stays.
+    fn set_move_timer(&self, cx: &mut Context<'_>) {
         let timer = Timer::Moves(self.id.clone());
         let next = cx.now.mono + TARGET_TIMEOUT;
         let next = cx.shared.timers.at(&timer).map_or(next, |at| at.min(next));

@@ -137,3 +137,22 @@ fn a_rebalance_moves_only_the_task_that_the_master_has_stored() {
     assert_eq!((done.left, done.moves[0].on_target), (0, 1));
     assert_eq!(bench.count("/web", |task| task.agent.id == agent(0)), 1);
 }
+
+#[test]
+fn a_lost_launch_of_a_replacement_is_repeated_on_its_target() {
+    for to in [agent(1), agent(2)] {
+        let mut bench = on_first_agent(&[app("/web", 1)]);
+        let one = AppMove {
+            app: "/web".into(),
+            from: agent(0),
+            to: to.clone(),
+            task_id: bench.task_ids("/web").pop(),
+        };
+        direct(&mut bench, EvacuationAction::Move(vec![one]));
+        let lost = bench.offer().remove(0);
+        bench.report(&lost.task_id, TaskState::Dropped);
+        bench.wait(5 * SECOND);
+        bench.settle();
+        assert_eq!(bench.count("/web", |task| task.agent.id == to), 1);
+    }
+}
