@@ -344,6 +344,17 @@ impl NamedVolumes {
         }
     }
 
+    /// Like [`Self::tasks`], without those on other agents. They mount an earlier copy, and may be
+    /// unreachable for good.
+    pub fn tasks_on_current_copy(
+        &self,
+        name: &str,
+    ) -> impl Iterator<Item = (&TaskId, &MountingTask)> + use<'_> {
+        let site = self.site(name);
+        let all = self.tasks(name);
+        all.filter(move |(_, task)| site.is_none_or(|site| site.agent.id == task.agent_id))
+    }
+
     /// Notes the status of a task that no app has.
     pub fn on_unknown_task(&mut self, status: &TaskStatus, is_running: bool) {
         if !is_running {
@@ -415,7 +426,7 @@ impl NamedVolumes {
             return Ok(());
         }
         for mount in app.mounts() {
-            let mut tasks = self.tasks(&mount.volume);
+            let mut tasks = self.tasks_on_current_copy(&mount.volume);
             let access = Access::of(mount);
             if let Some((id, task)) = tasks.find(|(_, task)| task.access.conflicts_with(access)) {
                 return Err(MountWait::Writer(&mount.volume, id, task));

@@ -42,7 +42,7 @@ impl<'a> Apps<'a> {
     /// Whether no task of any framework mounts a named volume, and none can until it is opened.
     pub fn is_unmounted(self, volume: &PathId) -> bool {
         let name = volume.shown();
-        if self.named.tasks(&name).next().is_some() {
+        if self.named.tasks_on_current_copy(&name).next().is_some() {
             return false;
         }
         if self.named.directory().find(&name).is_none() {
@@ -64,10 +64,8 @@ impl<'a> Apps<'a> {
         if let Some(site) = self.named.site(&name)
             && *site.key == *key
         {
-            // An unreachable task on another agent mounts an earlier copy.
-            let mut tasks = self.named.tasks(&name);
             let others = self.named.foreign_users(&name);
-            return tasks.any(|(_, task)| task.agent_id == site.agent.id)
+            return self.named.tasks_on_current_copy(&name).next().is_some()
                 || others.is_some_and(|users| users.count > 0);
         }
         // Tasks do not record their reservation, but those on a replaced one were killed.

@@ -264,7 +264,8 @@ impl Services {
     pub(super) fn check_writers(&self) -> Result<(), String> {
         let named = &self.shared.named;
         for name in named.mounted_names() {
-            let mut tasks: Vec<(&TaskId, &MountingTask)> = named.tasks(name).collect();
+            let mut tasks: Vec<(&TaskId, &MountingTask)> =
+                named.tasks_on_current_copy(name).collect();
             tasks.sort_by_key(|(_, task)| task.access);
             if let [.., (one, weaker), (other, stronger)] = tasks[..]
                 && weaker.access.conflicts_with(stronger.access)

@@ -273,3 +273,19 @@ fn a_writer_waits_while_the_tasks_of_a_teardown_may_still_run() {
     cluster.run(2);
     assert_eq!(cluster.host.ready("/shop/db"), 1);
 }
+
+#[test]
+fn an_unreachable_writer_of_an_earlier_copy_blocks_no_writer_of_the_current_one() {
+    let mut cluster = Cluster::new();
+    let both = [("data", Access::Exclusive), ("cache", Access::Exclusive)];
+    cluster.deploy(shop(&["data", "cache"], &[mounting("/shop/db", 1, &both)]));
+    let earlier = cluster.key("/shop/cache");
+    cluster.host.add("other");
+    cluster.host.lose(0, TaskState::Unreachable);
+    let apps = [writer("/shop/db", "data"), writer("/shop/web", "cache")];
+    cluster.submit(shop(&["data", "cache"], &apps));
+    let answer = cluster.host.bench.request(Request::SetAside(earlier));
+    answer.expect("its only task is unreachable");
+    cluster.run(10);
+    assert_eq!(cluster.host.ready("/shop/web"), 1);
+}
