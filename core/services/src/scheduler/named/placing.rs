@@ -21,6 +21,8 @@ use tepui_workload::{Agent, Census, Demand, Needs, Placement, Reason};
 
 /// The maximum number of agents whose offers are examined for an explanation.
 const EXAMINED_MAX: usize = 10_000;
+/// The number of ports that a host can have.
+const PORTS_MAX: usize = 1 << 16;
 
 /// The new volumes of one set, and what their agent must offer.
 struct NewVolumes {
@@ -106,6 +108,10 @@ impl Services {
             for port in own.ports {
                 if count > 0 && port != 0 && !total.ports.contains(&port) {
                     total.ports.push(port);
+                } else if port == 0 {
+                    // Each instance takes another port. A longer list would fit no agent either.
+                    let room = PORTS_MAX.saturating_sub(total.ports.len());
+                    total.ports.extend(core::iter::repeat_n(0, count.min(room)));
                 }
             }
         }
@@ -175,7 +181,12 @@ impl Services {
         };
         let ids = Vec::from_iter(defined.filter(is_new).cloned());
         for id in ids {
-            if self.with_service(&id, turn, Service::repeat_lost_creation) == Some(true) {
+            let tasks = self.apps_for_volumes().mounting_tasks(&id.shown());
+            let started = Vec::from_iter(tasks.filter(|one| one.started_at.is_some()).cloned());
+            let has_changed = self.with_service(&id, turn, |service, cx| {
+                service.confirm_creation(&started, cx) || service.repeat_lost_creation(cx)
+            });
+            if has_changed == Some(true) {
                 self.touched.insert(id);
             }
         }

@@ -4,6 +4,7 @@
 use super::super::spec;
 use super::{Context, Detached, Past, Service};
 use crate::Config;
+use crate::api::Task;
 use crate::definition::Definition;
 use alloc::format;
 use alloc::sync::Arc;
@@ -11,6 +12,7 @@ use alloc::vec;
 use core::time::Duration;
 use tepui_core::ids::{AgentId, UpdateId};
 use tepui_core::resources::Scalar;
+use tepui_core::time::Wall;
 use tepui_workload::{Agent, Fit, Needs};
 
 /// A master stops offering the resources of an unresponsive agent well within this time. So a later
@@ -64,6 +66,26 @@ impl Service {
     pub fn may_be_uncreated(&self) -> bool {
         let mut all = self.reservations.all.values();
         all.any(|one| one.requested_at.is_some() && one.is_confirmed && !one.is_unverified)
+    }
+
+    /// Records that the agent has created the volume, if one of these tasks proves it. They all
+    /// mount the volume by its name, and have started.
+    pub fn confirm_creation(&mut self, started: &[Arc<Task>], cx: &mut Context<'_>) -> bool {
+        let Some((key, reservation)) = self.reservations.all.iter_mut().next() else {
+            return false;
+        };
+        let agent_id = &reservation.agent.id;
+        // An earlier task may mount an earlier copy.
+        let is_proven = |requested_at: &mut Wall| {
+            let mut all = started.iter();
+            all.any(|task| task.agent.id == *agent_id && task.staged_at >= *requested_at)
+        };
+        if reservation.requested_at.take_if(is_proven).is_none() {
+            return false;
+        }
+        let key = Arc::clone(key);
+        self.store_reservation(&key, cx);
+        true
     }
 
     /// Creates a volume that [may be uncreated](Self::may_be_uncreated) again if its agent keeps

@@ -66,6 +66,21 @@ fn sets_are_not_placed_where_their_apps_would_not_fit() {
 }
 
 #[test]
+fn a_set_needs_a_port_for_each_instance() {
+    let mut cluster = Cluster::new();
+    cluster.host.machines[0].total = "cpus:4;mem:1000;disk:500;ports:[31000-31001]"
+        .parse()
+        .unwrap();
+    let web = mounting("/shop/web", 3, &[("data", Access::Read)]);
+    cluster.submit(shop(&["data"], &[web]));
+    cluster.run(4);
+    assert_eq!(directory(&cluster.host.bench).unplaced, ["/shop/data"]);
+    cluster.host.add("other");
+    cluster.run(6);
+    assert_eq!(cluster.hosts_of("/shop/web"), ["other"; 3]);
+}
+
+#[test]
 fn a_running_app_gets_its_first_volume_on_a_full_host() {
     let mut cluster = Cluster::new();
     cluster.deploy(put(&with_mem(900, app("/shop/db", 1))));
@@ -122,6 +137,19 @@ fn a_volume_that_only_the_master_has_seen_is_created_again_but_no_older_one() {
         assert_eq!(cluster.key("/shop/data"), key);
         assert_eq!(cluster.host.on_disk(0).contains(&key), is_new);
     }
+}
+
+#[test]
+fn a_new_volume_on_which_a_task_has_run_is_never_created_again() {
+    let mut cluster = Cluster::new();
+    let empty = cluster.host.machines[0].total.clone();
+    cluster.deploy(shop(&["data"], &[writer("/shop/db", "data")]));
+    cluster.run(2);
+    cluster.deploy(shop(&["data"], &[]));
+    let key = cluster.key("/shop/data");
+    cluster.host.machines[0].total = empty;
+    cluster.run(10);
+    assert!(!cluster.host.on_disk(0).contains(&key));
 }
 
 #[test]
