@@ -108,6 +108,13 @@ pub(super) fn advance(
         turn.finish(Outcome::Failed, &text);
         return None;
     }
+    let has_returned = |id: &AgentId| turn.cx.leading.is_connected_to(id);
+    if stage != HostStage::Reactivating && order.lost.iter().any(has_returned) {
+        // Its tasks would be killed without a drain.
+        let text = format!("{} is reachable again. {ADVICE}", order.name);
+        turn.finish(Outcome::Failed, &text);
+        return None;
+    }
     match stage {
         HostStage::Waiting | HostStage::RemovingMaster
             if drain::ends_if_reactivated(&order.drain, turn) => {}

@@ -14,6 +14,11 @@ fn removals_of_hosts_end_under_random_faults() {
 }
 
 #[test]
+fn a_removal_fails_if_its_lost_host_returns() {
+    run("hosts/returned", 2);
+}
+
+#[test]
 fn an_operator_moves_restores_and_converts_named_volumes() {
     let probes = [
         "site.moved",

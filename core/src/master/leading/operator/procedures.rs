@@ -35,6 +35,11 @@ impl Leading {
         agent.map_or(0, |agent| self.tasks.on_agent(agent).len())
     }
 
+    pub(in crate::master) fn is_connected_to(&self, id: &AgentId) -> bool {
+        let agent = self.agents.find(id);
+        agent.is_some_and(|index| self.agents[index].peer.is_some())
+    }
+
     /// Whether the framework has a task on one of the agents, or an agent has yet to report its
     /// tasks to this leader.
     pub(in crate::master) fn may_have_tasks(&self, id: &FrameworkId, agents: &[AgentId]) -> bool {
