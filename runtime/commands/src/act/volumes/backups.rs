@@ -152,12 +152,14 @@ impl Backups {
         Warning::earlier_data(newest).text(app, now)
     }
 
-    /// Where a backup can be downloaded. If it cannot, the failure names the next older one.
+    /// Where a backup can be downloaded. If it cannot, the failure says how to restore the next
+    /// older one into `app`.
     pub fn endpoint(
         &self,
         session: &Session<'_, '_>,
         service: &Service,
         backup: &Backup,
+        app: &str,
     ) -> Result<Endpoint, Failure> {
         let path = format!("/backups/archive?id={}", encoded(&backup.id));
         let place = backup.place();
@@ -175,13 +177,7 @@ impl Backups {
                 "The newest available one is {} ({}): `{}` restores it",
                 other.short_id(),
                 other.age(now),
-                command(&[
-                    "volumes",
-                    "restore",
-                    &other.app_id,
-                    "--backup",
-                    &other.short_id()
-                ])
+                command(&["volumes", "restore", app, "--backup", &other.short_id()])
             ),
             None => String::from("Its volume has no other available backup"),
         };
@@ -298,7 +294,7 @@ pub fn save(
             _ => return Err(super::several(&app, "specify a backup by its ID")),
         }
     };
-    let source = all.endpoint(session, service, backup)?;
+    let source = all.endpoint(session, service, backup, backup.owner())?;
     let text = format!("Saving the backup of {}.", backup.age(session.now()));
     session.hint(format_args!("{text}"));
     if let Some(text) = all.earlier_data(backup, session.now()) {

@@ -43,7 +43,7 @@ impl<'c> Changer<'c, '_, '_> {
         {
             self.tell(&text);
         }
-        let source = all.endpoint(self.session, &self.service, backup)?;
+        let source = all.endpoint(self.session, &self.service, backup, app)?;
         self.service.runtime.block_on(source.check_readable())?;
         let leftovers = self.leftovers(app)?;
         steps.force |= leftovers.stopped.is_some();
