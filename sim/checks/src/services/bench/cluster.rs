@@ -6,7 +6,7 @@ use std::time::Duration;
 use tepui_core::ids::{AgentId, FrameworkId, OfferId, TaskId};
 use tepui_core::model::{Offer, TaskInfo, TaskState, Unavailability};
 use tepui_core::resources::{Attributes, Resources, Role};
-use tepui_services::{CheckId, ProbeOutcome, Response};
+use tepui_services::{Access, CheckId, ProbeOutcome, Response};
 
 /// A duration that is longer than any experiment.
 pub const NEVER: Duration = Duration::from_secs(1_000 * 86_400);
@@ -130,6 +130,10 @@ pub struct Cluster {
     /// For each agent id that no longer belongs to a host, the state that the master reports for
     /// its tasks.
     pub retired: BTreeMap<AgentId, TaskState>,
+    /// The named volumes that a job mounts, by full name, and how.
+    pub jobs: BTreeMap<&'static str, Access>,
+    /// Whether the master has a record of every task that mounts a volume of a connected agent.
+    pub lists_all_mounts: bool,
     /// Whether `ACCEPT` calls are lost on their way.
     pub loses_accepts: bool,
     /// The framework's roles, and whether each wants offers.
@@ -145,6 +149,8 @@ impl Cluster {
             hosts: Vec::new(),
             processes: BTreeMap::new(),
             retired: BTreeMap::new(),
+            jobs: BTreeMap::new(),
+            lists_all_mounts: true,
             loses_accepts: false,
             roles: BTreeMap::new(),
             filters: BTreeMap::new(),

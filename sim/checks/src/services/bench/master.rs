@@ -263,6 +263,7 @@ impl Bench {
             task,
             infos,
         };
+        self.check_mounts(&launch)?;
         let app = &launch.task.definition.app;
         let mut program = *self.program(app);
         for name in app.secret_names() {

@@ -7,6 +7,7 @@
 mod cluster;
 mod expect;
 mod master;
+mod mounts;
 mod orders;
 
 pub(super) use cluster::{Cluster, NEVER, Program, READY, response};
@@ -22,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::ids::TaskId;
 use tepui_core::invariant::{self, Cost};
-use tepui_core::model::{Capabilities, FrameworkInfo, TaskInfo, Wants};
+use tepui_core::model::{Capabilities, FrameworkInfo, MountReport, TaskInfo, Wants};
 use tepui_core::resources::Role;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::Event as MasterEvent;
@@ -95,6 +96,8 @@ pub(super) struct Bench {
     is_connected: bool,
     is_reconciled: bool,
     inbox: VecDeque<Input>,
+    /// The last report about named volumes that the leader has received.
+    mount_report: Option<Arc<MountReport>>,
     /// A subscriber to the scheduler's events, or `None` once the scheduler was restored from a
     /// backup.
     subscriber: Option<Subscriber>,
@@ -161,6 +164,7 @@ impl Bench {
             is_connected: false,
             is_reconciled: false,
             inbox: VecDeque::new(),
+            mount_report: None,
             subscriber: Some(Subscriber::default()),
             has_news: false,
         }
@@ -188,6 +192,7 @@ impl Bench {
         self.note("a new leader starts");
         self.term += 1;
         self.inbox.clear();
+        self.mount_report = None;
         (self.is_connected, self.is_reconciled) = (false, false);
         let rng = self.rng.fork("leader");
         let restored = Services::restore(&self.config, self.clock(), self.term, rng, &self.entries);
@@ -303,7 +308,9 @@ impl Bench {
     pub fn ask(&mut self, request: Request) -> Checked<Answer> {
         let is_preview = matches!(
             request,
-            Request::Change { dry_run: true, .. } | Request::Guarded { dry_run: true, .. }
+            Request::Change { dry_run: true, .. }
+                | Request::Guarded { dry_run: true, .. }
+                | Request::StartingEmpty { dry_run: true, .. }
         );
         self.has_news |= !matches!(request, Request::Probed(_));
         let (answer, has_acted) = self.step(|services, now, step| {
@@ -332,7 +339,7 @@ impl Bench {
                 .is_some_and(|at| at <= self.clock().mono)
             {
                 self.step(Services::on_tick)?;
-            } else if !self.advance_processes() && !self.send_offers() {
+            } else if !self.advance_processes() && !self.report_mounts()? && !self.send_offers() {
                 return self.audit();
             }
         }

@@ -21,6 +21,9 @@
 //! | `recovery-follows-the-guide` | lost hosts, clones and rescued masters |
 //! | `definitions-follow-the-guide` | versions, groups, service ports and hints |
 //! | `refusals-follow-the-guide` | invalid definitions, missing targets, limits and guards |
+//! | `named-volumes-find-a-host` | capacity for sets, growth, lost creations and lost hosts |
+//! | `named-writers-take-turns` | updates, renames, canaries and handovers of writers |
+//! | `named-volumes-keep-data` | names, previews, limits, rollbacks, unused volumes and wipes |
 //!
 //! After each experiment, no volume may have been deleted unexpectedly, and removing all apps must
 //! leave no process.
@@ -33,6 +36,7 @@ mod every_agent;
 mod keeping;
 mod kills;
 mod launches;
+mod named;
 mod placement;
 mod recovery;
 mod refusals;
@@ -50,7 +54,7 @@ use tepui_services::{Change, PathId};
 
 type Experiment = fn(&mut Bench) -> Checked;
 
-const PROMISES: [(&str, &[Experiment]); 17] = [
+const PROMISES: [(&str, &[Experiment]); 20] = [
     ("services.checks-follow-the-guide", checks::ALL),
     ("services.crashes-follow-the-guide", crashes::ALL),
     ("services.kills-follow-the-guide", kills::ALL),
@@ -68,6 +72,9 @@ const PROMISES: [(&str, &[Experiment]); 17] = [
     ("services.recovery-follows-the-guide", recovery::ALL),
     ("services.definitions-follow-the-guide", definitions::ALL),
     ("services.refusals-follow-the-guide", refusals::ALL),
+    ("services.named-volumes-find-a-host", named::hosts::ALL),
+    ("services.named-writers-take-turns", named::writers::ALL),
+    ("services.named-volumes-keep-data", named::changes::ALL),
 ];
 
 /// Runs each experiment once. The timeline gets the log of the first experiment that fails.
