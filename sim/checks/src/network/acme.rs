@@ -7,7 +7,8 @@ use super::requests::{draw_acme, pick};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tepui_acme::{
-    CaCall, Call, CallId, Change, Client, Enrollment, Error, Input, Job, Output, Query, Reply,
+    CaCall, Call, CallId, Change, Client, DEFAULT_DIRECTORY, Enrollment, Error, Input, Job, Output,
+    Query, Reply,
 };
 use tepui_core::model::{BalancerHost, HostRef};
 use tepui_core::rng::Rng;
@@ -59,6 +60,10 @@ pub(super) struct Certificates {
     wanted: Acme,
     enables_at: Duration,
     enrolling: Option<Enrollment>,
+    /// The directory that the enrollment must use, once it has read the settings.
+    enrolling_at: String,
+    /// The email address that the enrollment has given the CA. Empty if it has removed it.
+    contact: Option<String>,
     /// The operator's open request to retry a domain.
     retrying: Option<(u64, String)>,
 }
@@ -79,6 +84,8 @@ impl Certificates {
             listed: None,
             enables_at: Duration::ZERO,
             enrolling: None,
+            enrolling_at: String::new(),
+            contact: None,
             retrying: None,
         }
     }
@@ -243,14 +250,27 @@ impl Certificates {
         let call = open.call.clone();
         if let Call::Read(query) = call {
             self.promises.observe(leader, &mut self.world);
+            if query == Query::Settings {
+                let given = self
+                    .enrolling
+                    .as_ref()
+                    .and_then(|one| one.directory.as_deref());
+                let current = leader.acme().map(|acme| acme.directory.as_str());
+                self.enrolling_at = given.or(current).unwrap_or(DEFAULT_DIRECTORY).into();
+            }
             if query == Query::Due {
                 self.promises.on_due_read(leader, now, cx.now());
             }
             return self.finish(cx, job, Ok(query.answer(leader, now)));
         }
+        if let Call::Ca(CaCall::CreateAccount(email) | CaCall::UpdateAccount(email)) = &call {
+            self.contact = Some(email.clone().unwrap_or_default());
+        }
         match &call {
             Call::Ca(CaCall::CreateAccount(_)) => self.check_new_account(cx),
-            Call::Change(Change::Settings { next, .. }) => self.check_enabling(cx, next),
+            Call::Change(Change::Settings { previous, next }) => {
+                self.check_enabling(cx, previous.as_ref(), next);
+            }
             _ => {}
         }
         let session = self.sessions.get_mut(job).expect("the job has started");
@@ -344,8 +364,7 @@ impl Certificates {
     fn check_new_account(&self, cx: &mut Context<'_>) {
         let enrollment = self.enrolling.as_ref().expect("an operator has asked");
         let has_account = self.world.key.as_ref().is_some_and(|key| {
-            enrollment.directory.as_ref() == Some(&key.directory)
-                && self.world.accounts.contains(&key.thumbprint)
+            self.enrolling_at == key.directory && self.world.accounts.contains(&key.thumbprint)
         });
         if has_account || !enrollment.agrees_to_terms {
             let found = format!(
@@ -356,11 +375,32 @@ impl Certificates {
         }
     }
 
-    fn check_enabling(&self, cx: &mut Context<'_>, acme: &Acme) {
+    fn check_enabling(&self, cx: &mut Context<'_>, previous: Option<&Acme>, acme: &Acme) {
         let enrollment = self.enrolling.as_ref().expect("an operator has asked");
-        if !self.world.has_key_of(acme) || !enrollment.agrees_to_terms {
+        let kept = previous.filter(|one| one.directory == self.enrolling_at);
+        let setting = |given: &Option<String>, kept: Option<&String>| {
+            given
+                .as_ref()
+                .or(kept)
+                .filter(|text| !text.is_empty())
+                .cloned()
+        };
+        let kept_roots = kept.and_then(|one| one.trusted_roots.as_ref());
+        let expected = Acme {
+            directory: self.enrolling_at.clone(),
+            email: setting(&enrollment.email, kept.and_then(|one| one.email.as_ref())),
+            trusted_roots: setting(&enrollment.trusted_roots, kept_roots),
+            skips_self_check: enrollment.skips_self_check,
+            ..acme.clone()
+        };
+        let has_told_ca = self.contact == Some(acme.email.clone().unwrap_or_default());
+        if *acme != expected
+            || !has_told_ca
+            || !self.world.has_key_of(acme)
+            || !enrollment.agrees_to_terms
+        {
             let key = &self.world.key;
-            let found = format!("{enrollment:?} enables {acme:?} with the key {key:?}");
+            let found = format!("{enrollment:?} turns {previous:?} into {acme:?}, with {key:?}");
             cx.violate("network.accounts-are-kept", found);
         }
     }
@@ -379,7 +419,7 @@ impl Certificates {
                 self.send(cx, Request::Routing(RoutingRequest::SetAcme(None)));
             }
             3 if self.enrolling.is_none() => self.world.accounts.clear(),
-            4 | 5 => self.enable(cx),
+            4 | 5 | 12..=14 => self.enable(cx),
             6 => {
                 let balancer = BalancerHost {
                     hostname: "balancer".into(),
@@ -421,12 +461,22 @@ impl Certificates {
         if self.enrolling.is_some() {
             return;
         }
-        let enrollment = Enrollment {
-            agrees_to_terms: self.rng.chance(7, 8),
-            directory: Some(self.wanted.directory.clone()),
-            skips_self_check: self.wanted.skips_self_check,
-            ..Enrollment::default()
+        let is_enabled = cx.leader().is_some_and(|leader| leader.acme().is_some());
+        let names_directory = !is_enabled || self.rng.chance(2, 3);
+        let mut draw = |text| {
+            pick(
+                &mut self.rng,
+                &[None, None, Some(""), Some(text), Some(text)],
+            )
         };
+        let enrollment = Enrollment {
+            email: draw("admin@shop.example").map(String::from),
+            trusted_roots: draw("roots").map(String::from),
+            agrees_to_terms: self.rng.chance(7, 8),
+            directory: names_directory.then(|| self.wanted.directory.clone()),
+            skips_self_check: self.wanted.skips_self_check,
+        };
+        self.contact = None;
         self.enrolling = Some(enrollment.clone());
         self.handle(cx, Input::Enable(enrollment));
     }

@@ -19,10 +19,14 @@ pub(super) const BALANCER: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
 /// The scheduler's host has no route to this address, but the CA has.
 const BALANCER_V6: IpAddr = IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1));
 const STRANGER: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 99));
-pub(super) const LINK_LOCAL: IpAddr = IpAddr::V6(Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1));
+const STRANGER_V6: IpAddr = IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 99));
+const UNROUTED: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 1));
+pub(super) const LINK_LOCAL: [IpAddr; 2] = [
+    IpAddr::V4(Ipv4Addr::new(169, 254, 0, 1)),
+    IpAddr::V6(Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1)),
+];
 
 const LIFETIME_MILLIS: i64 = 6 * 60_000;
-const ASK_RENEWAL_EVERY: Duration = Duration::from_secs(70);
 
 /// The renewal window of a certificate that the CA is about to revoke.
 const PAST: Range<Wall> = Wall(0)..Wall(1);
@@ -103,6 +107,11 @@ pub(super) struct World {
 pub(super) fn after_percent(validity: Validity, percent: f64) -> Wall {
     let lifetime = (validity.until.0 - validity.from.0) as f64;
     Wall(validity.from.0 + (lifetime * percent / 100.0) as i64)
+}
+
+fn draw_window(rng: &mut Rng, validity: Validity) -> Range<Wall> {
+    let start = pick(rng, &[35.0, 62.0, 72.0, 92.0]);
+    after_percent(validity, start)..after_percent(validity, start + 7.0)
 }
 
 fn refusal(status: u16, kind: &str) -> Refusal {
@@ -189,11 +198,16 @@ impl World {
         self.records.retain(|_, _| !rng.chance(1, 20));
         for domain in self.served.keys() {
             if rng.chance(1, 60) {
-                let choices: [&[IpAddr]; 5] = [
+                let choices: [&[IpAddr]; 10] = [
                     &[],
                     &[STRANGER],
                     &[BALANCER, STRANGER],
-                    &[BALANCER, LINK_LOCAL],
+                    &[BALANCER, STRANGER_V6],
+                    &[BALANCER, UNROUTED],
+                    &[BALANCER, LINK_LOCAL[0]],
+                    &[BALANCER, LINK_LOCAL[1]],
+                    &[BALANCER_V6],
+                    &[BALANCER, BALANCER_V6],
                     &[BALANCER, BALANCER_V6],
                 ];
                 self.records
@@ -203,9 +217,11 @@ impl World {
         for issued in self.secrets.values_mut() {
             if rng.chance(1, 900) {
                 issued.window = PAST;
+            } else if rng.chance(1, 600) {
+                issued.window = draw_window(rng, issued.certificate.validity);
             }
         }
-        if rng.chance(1, 900) {
+        if rng.chance(1, 400) {
             self.revokes_until = cx.now() + rng.between(Duration::ZERO, Duration::from_secs(300));
         }
         if rng.chance(self.trouble, 4_000) {
@@ -238,7 +254,7 @@ impl World {
                 let fetch = |address: &SocketAddr| match address.ip() {
                     BALANCER if self.serves(domain, thumbprint) => Ok(()),
                     BALANCER => Err(AddressProblem::Status(404)),
-                    BALANCER_V6 => Err(AddressProblem::NoRoute),
+                    BALANCER_V6 | UNROUTED => Err(AddressProblem::NoRoute),
                     _ => Err(AddressProblem::Closed),
                 };
                 Ok(Reply::Fetched(addresses.iter().map(fetch).collect()))
@@ -309,7 +325,8 @@ impl World {
             ),
             2 | 3 => (Some(refused(503, "serverInternal", Some(soon))), has_order),
             4 => (Some(refused(503, "serverInternal", later)), false),
-            5 | 6 => (Some(refused(429, "rateLimited", later)), false),
+            5 => (Some(refused(429, "rateLimited", None)), false),
+            6 => (Some(refused(429, "rateLimited", later)), false),
             7 => (Some(refused(400, "rejectedIdentifier", None)), false),
             8 if may_hang => (None, false),
             _ => (Some(no_connection()), has_order),
@@ -337,10 +354,11 @@ impl World {
                 let mut all = self.secrets.values();
                 let issued = all.find(|one| one.certificate.id.as_ref() == Some(id));
                 let issued = issued.ok_or_else(|| refused(404, "malformed", None))?;
+                let seconds = pick(&mut self.rng, &[5, 70, 70, 100]);
                 return Ok(Reply::Renewal(Renewal {
                     window: issued.window.clone(),
                     explanation: None,
-                    retry_after: Some(ASK_RENEWAL_EVERY),
+                    retry_after: Some(Duration::from_secs(seconds)),
                 }));
             }
             CaCall::CreateAccount(_) => {
@@ -361,7 +379,10 @@ impl World {
         }
         if account.directory != session.directory || !self.accounts.contains(&account.thumbprint) {
             session.is_doomed = true;
-            return Err(refused(400, "accountDoesNotExist", None));
+            // The account is deleted, or deactivated.
+            let kinds = [(400, "accountDoesNotExist"), (403, "unauthorized")];
+            let (status, kind) = pick(&mut self.rng, &kinds);
+            return Err(refused(status, kind, None));
         }
         match call {
             CaCall::UpdateAccount(_) => return Ok(Reply::Done),
@@ -455,8 +476,7 @@ impl World {
         }
         let until = Wall(from.0 + LIFETIME_MILLIS);
         let validity = Validity { from, until };
-        let start = pick(&mut self.rng, &[35.0, 62.0, 72.0, 92.0]);
-        let mut window = after_percent(validity, start)..after_percent(validity, start + 7.0);
+        let mut window = draw_window(&mut self.rng, validity);
         if cx.now() < self.revokes_until && !cx.is_healed() {
             window = PAST;
         }

@@ -20,7 +20,7 @@
 //! | `order-failures-are-reported` | when an order fails, and while a self-check does |
 //! | `orders-are-bounded` | all the time: their number and their duration |
 //! | `orders-are-timely` | every second: orders, retries and renewals start by their deadline |
-//! | `accounts-are-kept` | when ACME is enabled: an account is reused, and its key is stored |
+//! | `accounts-are-kept` | when ACME is enabled: the account and the settings are kept or stored |
 //! | `a-new-leader-continues` | at random moments: a restored scheduler has the same state |
 //!
 //! `hosts/invariants.rs` lists those about a single host.
@@ -36,7 +36,7 @@ mod orders;
 mod requests;
 mod users;
 
-pub(crate) use requests::{draw_acme, draw_routing};
+pub(crate) use requests::{draw_acme, draw_routing, pick};
 pub(crate) use users::NetworkUsers;
 
 type Context<'a> = tepui_sim::replicated::Context<'a, tepui_services::Services>;

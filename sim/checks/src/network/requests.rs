@@ -17,7 +17,7 @@ const IDS: [&str; 5] = ["/shop/web", "/blog/cart", "/shop/db", "/blog/db", "/too
 const WITH_IDENTITY: &str = "/shop/db";
 const DOMAINS: [&str; 2] = ["shop.example", "blog.example"];
 
-pub(super) fn pick<T: Clone>(rng: &mut Rng, items: &[T]) -> T {
+pub(crate) fn pick<T: Clone>(rng: &mut Rng, items: &[T]) -> T {
     items[rng.below(items.len() as u64) as usize].clone()
 }
 
@@ -30,7 +30,7 @@ fn settings(rng: &mut Rng) -> Settings {
     Settings {
         subnet: "10.9.0.0/22".parse().expect("it is a subnet"),
         mtu: pick(rng, &[1_280, 1_370]),
-        ..Settings::new(Tunnel::Vxlan)
+        ..Settings::new(pick(rng, &[Tunnel::Vxlan, Tunnel::WireGuard]))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::connection::Connection;
 use super::faults::Fault;
+use super::invariants::patience;
 use super::{Container, Host, time};
 use crate::network::Context;
 use crate::network::checks::{Checks, Snapshot};
@@ -10,8 +11,8 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 use tepui_core::ids::TaskId;
 use tepui_network::host::{
-    Admission, Follower, Identity, Maintenance, Observation, Operation, Poller, PollerInput,
-    PollerOutput, Readiness, Schedule, Setup, Time,
+    Admission, Follower, Identity, Layout, Maintenance, Observation, Operation, Poller,
+    PollerInput, PollerOutput, Readiness, Schedule, Setup, Time,
 };
 use tepui_network::{Join, Poll, Update, Version, View, Zone};
 
@@ -62,6 +63,8 @@ pub(super) struct Launch {
     address: Ipv4Addr,
     pub join: Join,
     pub began: Duration,
+    /// How long the manual lets it wait.
+    pub patience: Duration,
     deadline: Time,
     /// When the CNI plugins end. `None` until the launch is admitted.
     attached_at: Option<Duration>,
@@ -83,6 +86,10 @@ pub(super) struct Agent {
     pub names: View,
     pub version: Option<Version>,
     pub launches: BTreeMap<ContainerId, Launch>,
+    /// When a launch was refused, if none was admitted since.
+    refused_at: Option<Duration>,
+    /// The layout that has last passed [`Operation::Check`].
+    pub checked: Option<Layout>,
     pub jobs: VecDeque<Job>,
     /// The kernel's current operation, and when it ends.
     pub running: Option<(Operation, Duration)>,
@@ -196,8 +203,10 @@ impl Host {
                 }
             }
             Job::ReleaseFlows => {
-                while let Some(retired) = agent.setup.as_mut().and_then(Setup::next_retired) {
+                while let Some(retired) = self.agent.setup.as_mut().and_then(Setup::next_retired) {
+                    self.check_release(cx, retired);
                     self.kernel.flows.remove(&retired);
+                    self.kernel.retired.remove(&retired);
                 }
             }
             Job::Attach(id) => self.attach(id),
@@ -262,7 +271,7 @@ impl Host {
             status.unresponsive = agent.schedule.unresponsive();
             status.drop_large_packets = agent.schedule.drop_large_packets();
             Observation {
-                public_key: String::new(),
+                public_key: self.public_key.clone(),
                 status,
                 name_server_problem,
             }
@@ -270,7 +279,7 @@ impl Host {
         agent.follower.report(observed).into_poll(Identity {
             agent_id: cx.agent_id(cx.node(&self.name)?)?.clone(),
             hostname: self.name.clone(),
-            address: Ipv4Addr::new(192, 0, 2, self.number as u8).into(),
+            address: self.address.into(),
             has_balancer: false,
             balancer_problem: None,
         })
@@ -290,6 +299,7 @@ impl Host {
             address,
             join,
             began: cx.now(),
+            patience: patience(self.agent.refused_at, cx.now()),
             deadline: self.agent.follower.launch_deadline(time(cx)),
             attached_at: None,
             is_cancelled: false,
@@ -326,11 +336,13 @@ impl Host {
                     self.check_admission(cx, &launch, &admission);
                     match admission {
                         Admission::Granted(_) => {
+                            self.agent.refused_at = None;
                             let takes = self.rng.between(Duration::ZERO, PLUGINS_TAKE_MAX);
                             launch.attached_at = Some(cx.now() + takes);
                         }
                         Admission::Delayed(_) => {}
                         Admission::Refused(_) => {
+                            self.agent.refused_at = Some(cx.now());
                             self.stop_container(cx, &id);
                             continue;
                         }

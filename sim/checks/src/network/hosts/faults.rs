@@ -34,7 +34,8 @@ pub(super) enum Fault {
     Cut,
 }
 
-const FAULTS: [Fault; 9] = [
+/// Cuts are more frequent, because only long ones have an effect.
+const FAULTS: [Fault; 11] = [
     Fault::Start,
     Fault::Settings,
     Fault::Table,
@@ -43,6 +44,8 @@ const FAULTS: [Fault; 9] = [
     Fault::Tunnel,
     Fault::Socket,
     Fault::NameServer,
+    Fault::Cut,
+    Fault::Cut,
     Fault::Cut,
 ];
 
@@ -57,6 +60,8 @@ pub(super) struct Faults {
     pub damaged_until: Duration,
     /// From then on, the agent must have repaired all effects of earlier faults.
     pub sound_from: Duration,
+    /// The same, for the faults that keep the agent from writing the table and the routes.
+    pub writable_from: Duration,
 }
 
 impl Faults {
@@ -68,6 +73,7 @@ impl Faults {
             current: None,
             damaged_until: Duration::ZERO,
             sound_from: Duration::ZERO,
+            writable_from: Duration::ZERO,
         }
     }
 
@@ -81,6 +87,20 @@ impl Faults {
         self.began(fault).is_some()
     }
 
+    fn extend_deadlines(&mut self, now: Duration) {
+        let Some((fault, _)) = self.current else {
+            return;
+        };
+        match fault {
+            Fault::Cut | Fault::Change => return,
+            Fault::Firewall | Fault::Socket | Fault::NameServer => {}
+            Fault::Start | Fault::Settings | Fault::Table | Fault::Tunnel => {
+                self.writable_from = now + INSPECTED_WITHIN;
+            }
+        }
+        self.sound_from = now + INSPECTED_WITHIN;
+    }
+
     pub fn is_cut(&self) -> bool {
         self.has(Fault::Cut)
     }
@@ -90,9 +110,7 @@ impl Host {
     pub(super) fn inject_faults(&mut self, cx: &mut Context<'_>) {
         let now = cx.now();
         let faults = &mut self.faults;
-        if faults.current.is_some() && !faults.is_cut() && !faults.has(Fault::Change) {
-            faults.sound_from = now + INSPECTED_WITHIN;
-        }
+        faults.extend_deadlines(now);
         (faults.current).take_if(|(_, period)| period.end <= now || cx.is_healed());
         if cx.is_healed() {
             faults.drops_large_until = Duration::ZERO;
@@ -109,9 +127,7 @@ impl Host {
             let lasts = self.rng.between(Duration::ZERO, FAULT_LASTS_MAX);
             cx.note(|| format!("{} has the fault {fault:?} for {lasts:?}", self.name));
             faults.current = Some((fault, now..now + lasts));
-            if fault != Fault::Cut && fault != Fault::Change {
-                faults.sound_from = now + INSPECTED_WITHIN;
-            }
+            faults.extend_deadlines(now);
         }
         let kernel = &mut self.kernel;
         let (part, within) = match (self.rng.below(120), &mut kernel.table) {
@@ -132,12 +148,17 @@ impl Host {
                 kernel.is_firewall_open = false;
                 ("firewall's exceptions", INSPECTED_WITHIN)
             }
+            (4, _) => {
+                (kernel.tunnel.as_mut()).and_then(|tunnel| tunnel.peers.pop_first());
+                ("first route", RESTORED_WITHIN)
+            }
             _ => return,
         };
         cx.probe("network.kernel-damaged");
         cx.note(|| format!("another program removes the {part} of {}", self.name));
         faults.damaged_until = faults.damaged_until.max(now + within);
         faults.sound_from = faults.sound_from.max(now + within);
+        faults.writable_from = faults.writable_from.max(now + within);
     }
 }
 
@@ -148,7 +169,7 @@ pub(in crate::network) struct Outage(Range<Duration>);
 impl Outage {
     /// In most runs, the period is empty.
     pub fn draw(mut rng: Rng) -> Outage {
-        if !rng.chance(1, 4) {
+        if !rng.chance(1, 3) {
             return Outage(Duration::ZERO..Duration::ZERO);
         }
         let start = rng.between(Duration::from_secs(10), Duration::from_secs(25));

@@ -11,9 +11,12 @@
 //! | `lost-hosts-are-reported` | within 16 s, and only after five lost probes |
 //! | `large-packets-are-reported` | their loss, within 42 s, and only after four lost probes |
 //! | `flows-move` | no UDP flow stays for 4 s with an instance that gets no new connections |
+//! | `flows-stay` | no other flow is released |
+//! | `hosts-are-probed` | at their intervals, and only while they are on the network |
+//! | `refused-settings-are-not-used` | a table has only settings that have passed the check |
 //! | `rules-come-first` | no device is created without the table that filters its packets |
 //! | `containers-join-ready-hosts` | with the launch's view, a table, a device and their zone |
-//! | `launches-wait` | for 1 to 10 s, and a sound host refuses none |
+//! | `launches-wait` | for 10 s, or 1 s after a refusal, and a sound host refuses none |
 //! | `removal-waits-for-containers` | and follows within 3 s once the last one has ended |
 
 use super::agent::{Agent, Assignment, Launch};
@@ -25,8 +28,8 @@ use crate::network::checks::Snapshot;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::Duration;
-use tepui_network::host::{Admission, Element, Operation, Size, Translation};
-use tepui_network::{Poll, Settings, Subnet, Version, View, Zone};
+use tepui_network::host::{Admission, Operation, Size, TICK, Translation};
+use tepui_network::{Poll, Subnet, Version, View};
 
 /// A host keeps up if a leader has accepted a poll that it sent within this time.
 const KEEPS_UP_WITHIN: Duration = Duration::from_secs(8);
@@ -34,22 +37,37 @@ const KEEPS_UP_WITHIN: Duration = Duration::from_secs(8);
 // Each of these is the manual's time, plus a margin for slow operations and responses.
 const CONFIRMED_WITHIN: Duration = Duration::from_secs(10);
 const REPORTED_WITHIN: Duration = Duration::from_secs(8);
-const AVOIDED_WITHIN: Duration = Duration::from_secs(6);
 const USED_AGAIN_WITHIN: Duration = Duration::from_secs(3);
 const LOSS_REPORTED_WITHIN: Duration = Duration::from_secs(16);
 const WRONG_MTU_REPORTED_WITHIN: Duration = Duration::from_secs(42);
 const MOVED_WITHIN: Duration = Duration::from_secs(4);
 const REMOVED_WITHIN: Duration = Duration::from_secs(3);
+const BUSY_PROBED_WITHIN: Duration = Duration::from_secs(3);
+const IDLE_PROBED_WITHIN: Duration = Duration::from_secs(17);
+
 const LAUNCH_WAITS_MIN: Duration = Duration::from_secs(1);
-const LAUNCH_WAITS_MAX: Duration = Duration::from_secs(12);
+const LAUNCH_WAITS_MAX: Duration = Duration::from_secs(10);
 
 const LOST_PROBES: u32 = 5;
+/// They take about 12 s.
+const LOST_PROBES_OF_NEW_HOST: u32 = 15;
 const LOST_LARGE_PROBES: u32 = 4;
 
 #[derive(Debug, Default)]
 struct Peer {
     /// How many probes in a row were lost.
     lost: u32,
+    /// Whether it has replied since the probes started.
+    has_replied: bool,
+    /// Whether the view has also listed it ever since that reply.
+    is_known: bool,
+    /// When the last probe was sent, or the duty to send one began.
+    probed_at: Duration,
+    has_instances: bool,
+    /// When the view last listed it, or the agent could not follow the view.
+    listed_at: Duration,
+    /// Since when so many probes have been lost that it must be reported.
+    reportable_since: Option<Duration>,
     may_be_avoided_until: Duration,
     /// Since when it has had instances, and packets have not reached it.
     lost_since: Option<Duration>,
@@ -81,6 +99,14 @@ pub(super) struct Watch {
     peers: BTreeMap<Subnet, Peer>,
 }
 
+/// How long a launch that begins now waits for the network.
+pub(super) fn patience(refused_at: Option<Duration>, now: Duration) -> Duration {
+    match refused_at {
+        Some(at) if now < at + LAUNCH_WAITS_MAX => LAUNCH_WAITS_MIN,
+        _ => LAUNCH_WAITS_MAX,
+    }
+}
+
 /// A later leader's view replaces all versions of its predecessors.
 fn includes(applied: Option<Version>, wanted: Version) -> bool {
     applied.is_some_and(|one| {
@@ -110,19 +136,30 @@ impl Watch {
         }
     }
 
-    pub fn on_probe(&mut self, host: Subnet, size: Size, is_answered: bool) {
+    pub fn on_probe(&mut self, now: Duration, host: Subnet, size: Size, is_answered: bool) {
         let peer = self.peers.entry(host).or_default();
+        peer.probed_at = now;
+        peer.has_replied |= is_answered;
+        peer.is_known |= is_answered;
         let lost = match size {
             Size::Small => &mut peer.lost,
             Size::Full => &mut peer.lost_large,
         };
         *lost = if is_answered { 0 } else { *lost + 1 };
+        if peer.lost >= LOST_PROBES && peer.is_known {
+            peer.reportable_since.get_or_insert(now);
+        } else {
+            peer.reportable_since = None;
+        }
     }
 
     pub fn restart_probes(&mut self) {
         for peer in self.peers.values_mut() {
             peer.lost_since = None;
             peer.drops_large_since = None;
+            peer.has_replied = false;
+            peer.is_known = false;
+            peer.reportable_since = None;
         }
     }
 
@@ -132,6 +169,8 @@ impl Watch {
                 peer.lost_since = None;
             }
             if !view.hosts().contains_key(subnet) {
+                peer.is_known = false;
+                peer.reportable_since = None;
                 peer.drops_large_since = None;
             }
         }
@@ -148,12 +187,12 @@ impl Watch {
         self.confirmed(agent).is_some() && !self.has_reported_problem
     }
 
-    fn may_avoid(&self, host: Subnet, now: Duration) -> bool {
+    pub fn may_avoid(&self, host: Subnet, now: Duration) -> bool {
         let peer = self.peers.get(&host);
         peer.is_some_and(|peer| now < peer.may_be_avoided_until)
     }
 
-    fn is_lost_for(&self, host: Subnet, time: Duration, now: Duration) -> bool {
+    pub fn is_lost_for(&self, host: Subnet, time: Duration, now: Duration) -> bool {
         let since = self.peers.get(&host).and_then(|peer| peer.lost_since);
         since.is_some_and(|since| now > since + time)
     }
@@ -214,7 +253,21 @@ impl Host {
                 peer.drops_large_since = None;
             }
         }
-        for peer in watch.peers.values_mut() {
+        let can_probe = agent.is_probing && now >= self.faults.sound_from;
+        for (subnet, peer) in &mut watch.peers {
+            let is_listed = agent.names.hosts().contains_key(subnet);
+            let has_instances = agent.names.instances_on(*subnet).next().is_some();
+            let has_changed =
+                std::mem::replace(&mut peer.has_instances, has_instances) != has_instances;
+            let is_back = peer.listed_at + 2 * TICK < now;
+            if is_listed || !can_probe {
+                peer.listed_at = now;
+            }
+            if is_listed
+                && (is_back || has_changed || !can_probe || Some(*subnet) == self.kernel.subnet)
+            {
+                peer.probed_at = now;
+            }
             if peer.lost >= LOST_PROBES {
                 peer.may_be_avoided_until = now + USED_AGAIN_WITHIN;
             }
@@ -236,8 +289,11 @@ impl Host {
         }
         for host in &poll.report.unresponsive {
             cx.probe("network.lost-host-reported");
-            if !self.watch.may_avoid(*host, now) {
-                let found = format!("reports {host}, which responds");
+            let peer = self.watch.peers.get(host);
+            let is_new =
+                peer.is_some_and(|one| !one.has_replied && one.lost < LOST_PROBES_OF_NEW_HOST);
+            if is_new || !self.watch.may_avoid(*host, now) {
+                let found = format!("reports {host} too early: {peer:?}");
                 self.violate(cx, "network.lost-hosts-are-reported", &found);
             }
         }
@@ -269,10 +325,11 @@ impl Host {
         let is_sound = now >= self.faults.sound_from;
         let has_network = self.agent.assignment.is_some_and(|one| one.has_network);
         let expected = self.watch.confirmed(&self.agent);
-        if let Some(expected) = expected.filter(|_| is_sound && has_network) {
+        if let Some(expected) = expected.filter(|_| now >= self.faults.writable_from && has_network)
+        {
             if let Err(found) = self.compare_kernel(now, expected) {
                 self.violate(cx, "network.kernels-are-restored", &found);
-            } else if !self.kernel.is_firewall_open {
+            } else if is_sound && !self.kernel.is_firewall_open {
                 self.violate(cx, "network.kernels-are-restored", "has a closed firewall");
             }
         }
@@ -290,6 +347,22 @@ impl Host {
         if now > self.watch.needed_at + REMOVED_WITHIN && !self.kernel.is_empty() {
             let found = "keeps a disabled network without containers";
             self.violate(cx, "network.removal-waits-for-containers", found);
+        }
+        for (host, peer) in &self.watch.peers {
+            let interval = match peer.has_instances {
+                true => BUSY_PROBED_WITHIN,
+                false => IDLE_PROBED_WITHIN,
+            };
+            let is_listed = self.agent.names.hosts().contains_key(host);
+            if (is_listed && now > peer.probed_at + interval)
+                || (!is_listed && peer.probed_at > peer.listed_at + BUSY_PROBED_WITHIN)
+            {
+                self.violate(
+                    cx,
+                    "network.hosts-are-probed",
+                    &format!("has {host}: {peer:?}"),
+                );
+            }
         }
         self.audit_polls(cx);
     }
@@ -330,9 +403,14 @@ impl Host {
             _ => {}
         }
         for (host, peer) in &self.watch.peers {
-            if self.watch.is_lost_for(*host, LOSS_REPORTED_WITHIN, now)
-                && !poll.report.unresponsive.contains(host)
-            {
+            let is_reported = poll.report.unresponsive.contains(host);
+            if is_reported && now > peer.may_be_avoided_until + USED_AGAIN_WITHIN {
+                let found = format!("still reports {host}");
+                self.violate(cx, "network.lost-hosts-are-reported", &found);
+            }
+            let is_overdue = self.watch.is_lost_for(*host, LOSS_REPORTED_WITHIN, now)
+                || (peer.reportable_since).is_some_and(|at| now > at + BUSY_PROBED_WITHIN);
+            if is_overdue && !is_reported {
                 let found = format!("does not report {host}");
                 self.violate(cx, "network.lost-hosts-are-reported", &found);
             }
@@ -354,11 +432,26 @@ impl Host {
                     self.violate(cx, "network.rules-come-first", "connects without a table");
                 }
             }
+            Operation::ReplaceTable { layout, .. } if self.agent.checked != Some(*layout) => {
+                self.violate(
+                    cx,
+                    "network.refused-settings-are-not-used",
+                    &format!("uses {layout:?}"),
+                );
+            }
             Operation::Remove { .. } if !self.containers.is_empty() => {
                 let found = "removes the network from under its containers";
                 self.violate(cx, "network.removal-waits-for-containers", found);
             }
             _ => {}
+        }
+    }
+
+    pub(super) fn check_release(&self, cx: &mut Context<'_>, flow: Translation) {
+        let mut used = self.kernel.table.iter().flat_map(Table::translations);
+        let is_sound = cx.now() >= self.faults.writable_from;
+        if is_sound && used.any(|one| one == flow) && !self.kernel.retired.contains(&flow) {
+            self.violate(cx, "network.flows-stay", &format!("releases {flow:?}"));
         }
     }
 
@@ -380,7 +473,7 @@ impl Host {
                 }
             }
             Admission::Delayed(reason) => {
-                if waited > LAUNCH_WAITS_MAX {
+                if waited >= launch.patience {
                     self.violate(cx, "network.launches-wait", &format!("delays: {reason}"));
                 }
             }
@@ -388,7 +481,9 @@ impl Host {
                 cx.probe("network.launch-refused");
                 // After a launch has given up, the next ones wait only briefly.
                 let calm_since = self.watch.contact_since.max(self.faults.sound_from);
-                if waited < LAUNCH_WAITS_MIN || now > calm_since + 2 * LAUNCH_WAITS_MAX {
+                if waited < launch.patience
+                    || now > calm_since + 2 * LAUNCH_WAITS_MAX + CONFIRMED_WITHIN / 2
+                {
                     self.violate(cx, "network.launches-wait", &format!("refuses: {reason}"));
                 }
             }
@@ -404,119 +499,5 @@ impl Host {
             let found = format!("starts {address} without a zone");
             self.violate(cx, "network.containers-join-ready-hosts", &found);
         }
-    }
-
-    /// Describes the first thing in the kernel that does not follow from the leader's state.
-    fn compare_kernel(&self, now: Duration, expected: &Snapshot) -> Result<(), String> {
-        let view = &expected.view;
-        let (Some(table), Some(tunnel)) = (&self.kernel.table, &self.kernel.tunnel) else {
-            return Err("lacks the table or the device".into());
-        };
-        let layout = table.layout;
-        let is_right =
-            Some(&layout.settings) == view.settings() && Some(layout.own) == expected.subnet;
-        if !is_right || tunnel.layout != layout || !table.has_rules {
-            return Err(format!("has {table:?} and {:?}", tunnel.layout));
-        }
-        let mut others = view.hosts().clone();
-        others.remove(&layout.own);
-        let wanted = others
-            .iter()
-            .map(|(subnet, host)| (subnet, host.address.clone()));
-        let routed = tunnel
-            .peers
-            .iter()
-            .map(|(subnet, peer)| (subnet, peer.address.to_string()));
-        if !routed.eq(wanted) {
-            return Err(format!("routes {:?} instead of {others:?}", tunnel.peers));
-        }
-        let mut unexplained = table.elements.clone();
-        for peer in tunnel.peers.values() {
-            if !unexplained.remove(&Element::Member(peer.address)) {
-                return Err(format!("drops the packets of {}", peer.address));
-            }
-        }
-        for (id, app) in view.apps() {
-            let service = app.address();
-            let mut backends = Vec::new();
-            for element in &table.elements {
-                if let Element::Backend { to, index } = element
-                    && to.service == service
-                    && *index == backends.len()
-                {
-                    backends.push(to.backend);
-                    unexplained.remove(element);
-                }
-            }
-            let has_service = unexplained.remove(&Element::Service {
-                address: service,
-                backends: backends.len(),
-            });
-            if has_service == backends.is_empty() || !self.may_use(now, view, id, &backends) {
-                return Err(format!("routes {id} to {backends:?}"));
-            }
-        }
-        let zones = self.compare_zones(table, view)?;
-        let is_left_over = |element: &&Element| match element {
-            Element::Zone { container, .. }
-            | Element::Allowed { container, .. }
-            | Element::Public(container)
-            | Element::Hairpin(container) => !zones.contains_key(container),
-            _ => true,
-        };
-        match unexplained.iter().find(is_left_over) {
-            Some(element) => Err(format!("keeps {element:?}")),
-            None => Ok(()),
-        }
-    }
-
-    /// Whether these are an app's ready instances, without those on lost hosts unless all are.
-    fn may_use(&self, now: Duration, view: &View, app: &str, backends: &[Ipv4Addr]) -> bool {
-        let ready = view.instances_of(app).filter(|(_, one)| one.is_ready);
-        let ready: Vec<Ipv4Addr> = ready.map(|(address, _)| address).collect();
-        let host = Settings::host_subnet_of;
-        let may_avoid = |address: &Ipv4Addr| self.watch.may_avoid(host(*address), now);
-        let is_lost = |one: &Ipv4Addr| self.watch.is_lost_for(host(*one), AVOIDED_WITHIN, now);
-        let has_choice = !ready.iter().all(may_avoid);
-        backends.iter().all(|one| ready.contains(one))
-            && ready
-                .iter()
-                .all(|one| backends.contains(one) || may_avoid(one))
-            && ready.is_empty() == backends.is_empty()
-            && !(has_choice && backends.iter().any(is_lost))
-    }
-
-    /// Tries a connection between each two containers. Returns the containers with their zones.
-    fn compare_zones(
-        &self,
-        table: &Table,
-        view: &View,
-    ) -> Result<BTreeMap<Ipv4Addr, Zone>, String> {
-        let listed = view.instances();
-        let listed = listed.map(|(address, one)| (address, Zone::of_app(&one.app)));
-        let listed: BTreeMap<Ipv4Addr, Zone> = listed.collect();
-        let mut zones = listed.clone();
-        for (address, container) in &self.containers {
-            if table.layout.own.contains(*address) {
-                zones.insert(*address, container.zone.clone());
-            }
-        }
-        for (client, from) in &zones {
-            let number = table.zone_of(*client);
-            let number = number.ok_or_else(|| format!("has no zone for {client}"))?;
-            let has_hairpin = table.elements.contains(&Element::Hairpin(*client));
-            if has_hairpin != table.layout.own.contains(*client) {
-                return Err(format!("has the wrong hairpin for {client}"));
-            }
-            for (server, to) in &zones {
-                // The view may still list the previous container with this address.
-                let is_listed = listed.get(server) == Some(to);
-                let is_allowed = from == to || (is_listed && view.admits(from, *server));
-                if table.admits(number, *server) != is_allowed {
-                    return Err(format!("admits {client} to {server}: {}", !is_allowed));
-                }
-            }
-        }
-        Ok(zones)
     }
 }

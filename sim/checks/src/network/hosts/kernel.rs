@@ -61,6 +61,8 @@ pub(super) struct Kernel {
     pub subnet: Option<Subnet>,
     /// A UDP flow uses each translation. The value is when it was last allowed to.
     pub flows: BTreeMap<Translation, Duration>,
+    /// The translations that a change has taken out of the table since their flows were released.
+    pub retired: BTreeSet<Translation>,
     /// Whether the disk has the agent's mark.
     pub is_marked: bool,
 }
@@ -116,7 +118,7 @@ impl Host {
         let has = |fault| self.faults.has(fault);
         match operation {
             Operation::Check { .. } if has(Fault::Settings) => return failure("check"),
-            Operation::Check { .. } => {}
+            Operation::Check { layout, .. } => self.agent.checked = Some(layout),
             Operation::ReplaceTable { .. } if has(Fault::Table) => return failure("nft"),
             Operation::ReplaceTable { layout, elements } => {
                 kernel.subnet = Some(layout.own);
@@ -127,6 +129,12 @@ impl Host {
                 });
             }
             Operation::ChangeTable(difference) => {
+                let mut removed =
+                    BTreeSet::from_iter(difference.removed.iter().filter_map(Element::translation));
+                for added in difference.added.iter().filter_map(Element::translation) {
+                    removed.remove(&added);
+                }
+                kernel.retired.extend(removed);
                 let table = kernel.table.as_mut();
                 let Some(table) = table.filter(|_| !has(Fault::Table) && !has(Fault::Change))
                 else {

@@ -1,9 +1,10 @@
 //! Hosts that run the agent's machines from [`tepui_network::host`] on a simulated kernel.
 //!
 //! Only IO is simulated: the kernel, the connection to the scheduler, the masters' heartbeats and
-//! the probes' packets. Hosts use VXLAN, have no load balancer, and their clocks are exact.
+//! the probes' packets. Hosts have no load balancer, and their clocks are exact.
 
 mod agent;
+mod comparison;
 mod connection;
 mod faults;
 mod invariants;
@@ -13,7 +14,7 @@ pub(super) use faults::Outage;
 
 use super::Context;
 use super::checks::Checks;
-use agent::{Agent, ContainerId, Job};
+use agent::{Agent, Assignment, ContainerId, Job};
 use faults::Faults;
 use invariants::Watch;
 use kernel::Kernel;
@@ -46,6 +47,9 @@ pub(super) struct Host {
     pub name: String,
     number: u64,
     has_certificate: bool,
+    /// A restarted agent may have another address or key.
+    address: Ipv4Addr,
+    public_key: String,
     rng: Rng,
     /// It outlasts the agent's process, as do the containers.
     kernel: Kernel,
@@ -94,6 +98,8 @@ impl Host {
             name,
             number,
             has_certificate,
+            address: Ipv4Addr::new(192, 0, 2, number as u8),
+            public_key: format!("{number:042}A="),
             kernel: Kernel::default(),
             containers: BTreeMap::new(),
             faults: Faults::draw(&mut rng),
@@ -162,6 +168,12 @@ impl Host {
         if self.containers.is_empty() && self.rng.chance(1, 2) {
             self.kernel.reboot();
         }
+        let variant = self.number + 10 * self.rng.below(4);
+        match self.rng.below(6) {
+            0 => self.address = Ipv4Addr::new(192, 0, 2, variant as u8),
+            1 => self.public_key = format!("{variant:042}A="),
+            _ => {}
+        }
         self.watch.on_restart(cx.now());
     }
 
@@ -182,7 +194,7 @@ impl Host {
             if is_answered {
                 self.agent.schedule.on_reply(host, size);
             }
-            self.watch.on_probe(host, size, is_answered);
+            self.watch.on_probe(now, host, size, is_answered);
         }
         self.observe(cx, responsive);
         let is_idle = self.agent.jobs.is_empty() && self.agent.running.is_none();
@@ -190,7 +202,17 @@ impl Host {
             self.audit_at = now + AUDIT_INTERVAL;
             self.audit(cx);
             self.inject_faults(cx);
-            self.run_job(cx);
+            if self.rng.chance(1, 8) {
+                self.toggle_job(cx);
+            }
+        }
+        // A launch can reach the host just before the news that the network is disabled.
+        let has_network = |assignment: Option<Assignment>| assignment.map(|one| one.has_network);
+        if has_network(self.agent.assignment) == Some(true)
+            && has_network(Assignment::current(cx)) == Some(false)
+            && !self.has_job()
+        {
+            self.toggle_job(cx);
         }
         if !self
             .agent
@@ -211,14 +233,14 @@ impl Host {
         }
     }
 
-    /// Sometimes starts or stops a container that the view does not list, as that of a job.
-    fn run_job(&mut self, cx: &mut Context<'_>) {
-        if !self.rng.chance(1, 8) {
-            return;
-        }
-        let exists = self.agent.launches.contains_key(&ContainerId::Job)
-            || (self.containers.values()).any(|one| one.id == ContainerId::Job);
-        if exists {
+    fn has_job(&self) -> bool {
+        self.agent.launches.contains_key(&ContainerId::Job)
+            || (self.containers.values()).any(|one| one.id == ContainerId::Job)
+    }
+
+    /// Starts or stops a container that the view does not list, as that of a job.
+    fn toggle_job(&mut self, cx: &mut Context<'_>) {
+        if self.has_job() {
             self.end_container(&ContainerId::Job);
         } else if let Some(subnet) = self.subnet() {
             let join = Join {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tepui_acme::Job;
 use tepui_services::Services;
 
-const ORDER_TAKES_MAX: Duration = Duration::from_secs(180);
+pub(super) const ORDER_TAKES_MAX: Duration = Duration::from_secs(180);
 const ENROLLMENT_TAKES_MAX: Duration = Duration::from_secs(20);
 
 /// How long an undisturbed client may take to start what is due.

@@ -7,7 +7,7 @@ mod windows;
 
 use super::Context;
 use super::ca::{Issued, LINK_LOCAL, Session, World, after_percent};
-use deadlines::Waits;
+use deadlines::{ORDER_TAKES_MAX, Waits};
 use self_checks::SelfChecks;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -74,6 +74,10 @@ struct Run {
     has_ordered: bool,
     has_stored: bool,
     has_reported_failure: bool,
+    /// The problem type of the CA's latest response, if that was a refusal or a failed challenge.
+    problem: Option<String>,
+    /// Why the job must send no further request to the CA.
+    must_stop: Option<&'static str>,
     /// The ends of the CA's latest `Retry-After` on an error, and on a success.
     resumes_at: Duration,
     polls_at: Duration,
@@ -83,6 +87,24 @@ struct Run {
     is_outdated: bool,
     /// Whether the client has read that the job's account is no longer in use.
     is_cancelled: bool,
+}
+
+impl Run {
+    fn on_response(&mut self, request: &CaCall, result: &Result<Reply, Error>) {
+        let refusal = match result {
+            Ok(Reply::Order(state)) => state
+                .authorizations
+                .iter()
+                .find_map(|one| one.error.as_ref()),
+            // An invalid order need not name the failure to read its authorizations.
+            Err(Error::Refused(refusal)) if *request != CaCall::ReadAuthorizations => Some(refusal),
+            _ => None,
+        };
+        self.problem = refusal.map(|refusal| refusal.kind.clone());
+        if self.problem.as_deref() == Some("rateLimited") {
+            self.must_stop = Some("the CA's rate limit is reached");
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -239,7 +261,7 @@ impl Promises {
             } => {
                 run.is_served = world.serves(domain, thumbprint);
                 run.has_passed = run.has_right_records && run.is_served;
-                if addresses.iter().any(|address| address.ip() == LINK_LOCAL) {
+                if addresses.iter().any(|one| LINK_LOCAL.contains(&one.ip())) {
                     let found = format!("the self-check of {domain} uses a link-local address");
                     cx.violate("network.orders-are-checked", found);
                 }
@@ -262,6 +284,18 @@ impl Promises {
             }
             Call::Change(Change::Step { domain, step, .. }) => {
                 run.has_reported_failure |= matches!(step, OrderStep::Failed { .. });
+                if let OrderStep::SelfCheckFailed(_) = step {
+                    self.self_checks.check_grace(cx, domain, run.began);
+                }
+                if let (OrderStep::Failed { why, .. }, Some(problem)) = (step, &run.problem)
+                    && !why.contains(problem)
+                    && run
+                        .first_request
+                        .is_some_and(|at| now + CLOCK_ERROR_MAX < at + ORDER_TAKES_MAX)
+                {
+                    let found = format!("{domain} has failed with {problem}, and shows: {why}");
+                    cx.violate("network.order-failures-are-reported", found);
+                }
                 let history = self.histories.entry(domain.clone()).or_default();
                 if *step == OrderStep::Started {
                     let is_published = cx
@@ -299,6 +333,10 @@ impl Promises {
         run.first_request.get_or_insert(now);
         if run.is_cancelled {
             let found = format!("{job:?} sends {request:?} for an account that is not in use");
+            cx.violate("network.orders-are-checked", found);
+        }
+        if let Some(reason) = run.must_stop {
+            let found = format!("{job:?} sends {request:?} although {reason}");
             cx.violate("network.orders-are-checked", found);
         }
         let mut earliest = run.resumes_at;
@@ -381,6 +419,9 @@ impl Promises {
         let run = self.runs.get_mut(job).expect("the job has started");
         // Only the CA's latest response says when to poll.
         run.polls_at = Duration::ZERO;
+        if let (Job::Attempt(_), Call::Ca(request)) = (job, call) {
+            run.on_response(request, result);
+        }
         match (job, call, result) {
             (Job::Attempt(domain), _, Err(Error::Refused(refusal))) => {
                 let Some(wait) = refusal.retry_after else {
@@ -397,7 +438,10 @@ impl Promises {
             }
             // An enrollment stores its key before the scheduler records the new account.
             (Job::Attempt(_), _, Ok(Reply::Thumbprint(thumbprint))) => {
-                run.is_outdated |= *thumbprint != run.thumbprint;
+                if *thumbprint != run.thumbprint {
+                    run.is_outdated = true;
+                    run.must_stop = Some("it has the key of another account");
+                }
             }
             (_, _, Ok(Reply::Order(state))) => {
                 run.polls_at = now + state.retry_after.unwrap_or_default();

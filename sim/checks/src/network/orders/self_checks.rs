@@ -68,13 +68,13 @@ impl SelfChecks {
         }
     }
 
-    /// An attempt proceeds although the load balancers have not answered its challenge.
+    /// An attempt proceeds or reports a failure, although no load balancer has answered it.
     pub fn check_grace(&self, cx: &mut Context<'_>, domain: &str, began: Duration) {
         // An attempt keeps the settings with which it began.
         if let Some(due) = self.due.get(domain).filter(|due| due.since <= began)
             && cx.now() + DRIFT_MAX < due.since + GRACE
         {
-            let found = format!("{domain} is ordered before the load balancers had time to reload");
+            let found = format!("{domain} leaves the load balancers no time to reload");
             cx.violate("network.orders-are-checked", found);
         }
     }

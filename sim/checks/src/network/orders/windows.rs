@@ -89,7 +89,7 @@ impl Promises {
         let plan = self.plan(issued);
         plan.renew_from = plan.renew_from.min(window.start);
         plan.renew_by = renew_by.min(latest);
-        plan.ask_from = cx.now() + renewal.retry_after.unwrap_or_default();
+        plan.ask_from = cx.now() + ASK_INTERVAL_MIN.max(renewal.retry_after.unwrap_or_default());
         plan.ask_by = plan.ask_from;
     }
 
