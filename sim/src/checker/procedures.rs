@@ -52,9 +52,20 @@ impl SeenProcedure {
         self.ended_at.is_none() && (self.refusal.is_none() || self.record.is_some())
     }
 
-    fn removes(&self, master: MasterId) -> bool {
-        let host = RemovedHost::Anonymous(Some(master));
-        matches!(&self.order, HostOrder::Remove(removal) if removal.host == host)
+    /// Whether its deadline has passed on the clock of the leading master.
+    #[must_use]
+    pub fn is_overdue(&self) -> bool {
+        !self.overdue.is_zero()
+    }
+
+    fn may_remove(&self, master: MasterId) -> bool {
+        let HostOrder::Remove(removal) = &self.order else {
+            return false;
+        };
+        match removal.host {
+            RemovedHost::Anonymous(own) => own == Some(master),
+            RemovedHost::Joined(_) => true,
+        }
     }
 
     fn update(&mut self, at: SimTime, record: Procedure) -> Result<(), Broken> {
@@ -78,15 +89,16 @@ impl SeenProcedure {
         Ok(())
     }
 
-    fn check_time(&mut self, now: Now, step: Duration) -> Result<(), Broken> {
+    /// `step` is the time since the previous check, and `None` under a new leader.
+    fn check_time(&mut self, now: Now, step: Option<Duration>) -> Result<(), Broken> {
         let Some(record) = self.record.as_ref().filter(|record| record.is_running()) else {
             return Ok(());
         };
-        let due = *self
-            .due
-            .get_or_insert(now.mono + record.time_left(now.wall));
+        // The first leader counts from when the start is stored, and a later one by its wall clock.
+        let from = step.map_or(now.wall, |_| record.started_at);
+        let due = *self.due.get_or_insert(now.mono + record.time_left(from));
         if now.mono > due {
-            self.overdue += step;
+            self.overdue += step.unwrap_or_default();
         }
         let limit = match record.phase {
             Phase::Stopping => OVERDUE_STOPPING_MAX,
@@ -181,7 +193,10 @@ impl ProcedureChecker {
         }
         self.proposed_epoch = next.epoch();
         let open = || self.seen.values().filter(|one| one.is_open());
-        let Some(removed) = next.removed().find(|id| open().any(|one| one.removes(*id))) else {
+        let Some(removed) = next
+            .removed()
+            .find(|id| open().any(|one| one.may_remove(*id)))
+        else {
             return Ok(());
         };
         let is_up = |id: MasterId| {
@@ -216,9 +231,9 @@ impl ProcedureChecker {
         if before.is_none_or(|(_, earlier, _)| earlier != version) {
             self.compare(at, master)?;
         }
-        let step = before.map_or(Duration::ZERO, |(.., then)| now.mono.since(then));
+        let step = before.map(|(.., then)| now.mono.since(then).min(STEP_MAX));
         let mut all = self.seen.values_mut();
-        all.try_for_each(|seen| seen.check_time(now, step.min(STEP_MAX)))
+        all.try_for_each(|seen| seen.check_time(now, step))
     }
 
     fn compare(&mut self, at: SimTime, master: &MasterNode) -> Result<(), Broken> {

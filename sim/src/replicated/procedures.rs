@@ -2,6 +2,7 @@
 //! authors.
 
 use super::{Context, Process};
+use crate::checker::SeenProcedure;
 use crate::machine::{SimNode, Spec};
 use crate::node::NodeIndex;
 use crate::world::World;
@@ -10,6 +11,7 @@ use tepui_core::master::MasterNode;
 use tepui_core::message::hosts::{DrainMethod, DrainOrder, RemovalOrder, RemovedHost};
 use tepui_core::message::operator::{Answer, Refusal, Request};
 use tepui_core::model::{AgentInfo, DrainConfig};
+use tepui_core::procedure::ProcedureId;
 use tepui_core::scheduler::replicated::Replicated;
 
 /// An event outside the users' own scheduler.
@@ -90,5 +92,12 @@ impl<'a, L: Replicated> Context<'a, L> {
     pub fn removal_of(&self, names: &[&str], timeout: Duration) -> Option<RemovalOrder> {
         let nodes = Vec::from_iter(names.iter().flat_map(|name| self.world.named(name)));
         self.world.removal_of(&nodes, timeout)
+    }
+
+    /// Whether the deadline of a procedure has passed on the clock of the leading master.
+    #[must_use]
+    pub fn is_overdue(&self, id: &ProcedureId) -> bool {
+        let seen = self.world.observer.procedures.seen().get(id);
+        seen.is_some_and(SeenProcedure::is_overdue)
     }
 }

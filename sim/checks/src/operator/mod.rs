@@ -16,11 +16,16 @@
 //! | `backups-leave-their-host` | at each copy |
 //! | `backups-are-deleted-by-order` | when an agent deletes a backup: it was wiped or replaced |
 //! | `backups-are-deleted-by-order` | when a backup expires: the newer ones can really be read |
+//! | `backups-are-deleted-by-order` | at each poll: the retention spares what it must |
+//! | `backups-are-deleted-by-order` | at each deployment: one that displaces backups needs `run` |
+//! | `backups-follow-their-schedule` | at each poll: which attempts start, and where to |
+//! | `backups-are-listed-truly` | at each result, and continuously against the disks |
+//! | `backup-problems-are-reported` | at each poll: an app has a warning if it has a cause |
 //! | `backups-are-made` | continuously: due, failed, lost and requested backups are made in time |
 //! | `backups-expire` | continuously: surplus and wiped backups leave their disks in time |
 //! | `volumes-expire` | continuously: kept volumes expire, and deleted ones leave their disks |
 //! | `listed-backups-are-complete` | between orders |
-//! | `restores-use-the-newest-backup` | between orders |
+//! | `restores-use-the-newest-backup` | between orders, and at each poll |
 //! | `a-new-leader-continues` | between orders: the stored state gives the leader's views |
 //!
 //! After all faults are healed, the operator follows the advice of the warnings until all apps are

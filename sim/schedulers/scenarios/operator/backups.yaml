@@ -1,12 +1,19 @@
 # The operator of `everything.yaml` also deploys apps with backups of their volumes, requests
-# backups, and wipes them. Copies fail, and results are lost.
+# backups, and wipes them. Copies fail, and results and files are lost. The fourth host leaves the
+# scheduler a choice of targets while one is away.
 cluster:
   masters: 1
-  agents: [{ count: 3, resources: "cpus:32;mem:8192;disk:2000;ports:[31000-32000]" }]
+  agents:
+    - count: 2
+      resources: "cpus:32;mem:8192;disk:2000;ports:[31000-32000]"
+      attributes: "zone:a"
+    - count: 2
+      resources: "cpus:32;mem:8192;disk:2000;ports:[31000-32000]"
+      attributes: "zone:b"
   master:
     leading: { agent_ping_timeout: 3s, max_agent_ping_timeouts: 2, agent_reregister_timeout: 15s }
 workload:
-  - replicated: { logic: operator, instances: 1, settings: { backups: true } }
+  - replicated: { logic: operator, instances: 1, settings: { backups: true, agents: 4 } }
 random:
   mix: 45%
   crash_scheduler: { per_minute: 2, of: leader of operator, for: [100ms, 2s] }

@@ -3,7 +3,7 @@
 use super::{Verdict, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The `keep` of all apps with backups.
+/// The lowest `keep` of the apps with backups.
 pub const BACKUPS_KEPT: u32 = 2;
 
 #[derive(Debug)]

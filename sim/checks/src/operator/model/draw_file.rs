@@ -140,7 +140,15 @@ impl Operator {
         if self.rng.chance(1, 2) {
             of_db.push(mount("cache", PATHS[1], Usage::WritesAlone));
         }
-        let mut of_web = vec![mount("files", PATHS[0], Usage::Shares)];
+        // Without an app, only jobs keep a volume from being wiped.
+        let shared = if self.rng.chance(1, 4) {
+            "logs"
+        } else {
+            "files"
+        };
+        let spec = self.new_volume(overview);
+        file.volumes.entry(shared.into()).or_insert(spec);
+        let mut of_web = vec![mount(shared, PATHS[0], Usage::Shares)];
         if self.rng.chance(1, 4) {
             of_web.push(mount("data", PATHS[1], Usage::Reads));
         }

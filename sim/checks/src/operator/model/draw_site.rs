@@ -2,8 +2,8 @@
 
 use super::draw::{Draw, Operator};
 use super::{
-    CopyRow, CopyState, DataSource, LONG_TIMEOUT, OperationOrder, Order, Overview, Owner,
-    SiteOrder, Storage, TaskMove, VOLUME_NAMES, Work,
+    CopyRow, CopyState, DataSource, LONG_TIMEOUT, MEDIUM_TIMEOUTS, OperationOrder, Order, Overview,
+    Owner, SiteOrder, Storage, TaskMove, VOLUME_NAMES, Work,
 };
 use std::time::Duration;
 
@@ -37,13 +37,17 @@ impl Operator {
         let short = self
             .rng
             .between(Duration::from_millis(200), Duration::from_secs(6));
+        let timeout = match self.rng.below(7) {
+            0 => short,
+            1 if work.owner().is_none() => {
+                (self.rng).between(MEDIUM_TIMEOUTS.start, MEDIUM_TIMEOUTS.end)
+            }
+            _ => LONG_TIMEOUT,
+        };
         let order = OperationOrder {
             id: format!("op-{}", self.started.orders.len() + 1),
             work,
-            timeout: match self.rng.chance(1, 7) {
-                true => short,
-                false => LONG_TIMEOUT,
-            },
+            timeout,
             is_abandoned: self.rng.chance(1, 10),
         };
         self.started.orders.push(order.clone());
@@ -345,6 +349,10 @@ impl Operator {
                 is_replaced: false,
             }),
             5..=7 if work.owner().is_none() => Some(Order::Reactivate { agent_id }),
+            5 | 6 if overview.hosts.iter().all(|one| one.is_running) => {
+                self.started.skipped_repairs = 8;
+                Some(Order::PowerOff(host))
+            }
             8 | 9 if work.owner().is_none() => {
                 let owner = self.owner(overview)?;
                 self.start(Work::Move {

@@ -15,7 +15,7 @@ pub use approvals::Approvals;
 pub use backups::{BACKUPS_KEPT, BackupLedger};
 pub use draw::Operator;
 pub use ledger::{Launch, Ledger};
-pub use operations::{DataSource, LONG_TIMEOUT, OperationOrder, TaskMove, Work};
+pub use operations::{DataSource, LONG_TIMEOUT, MEDIUM_TIMEOUTS, OperationOrder, TaskMove, Work};
 pub use rules::Expectation;
 pub use site::{
     AppSpec, CopyRow, CopyState, JOB_VOLUMES, MountSpec, OWN_PATH, Owner, SITE, SiteFile,

@@ -1,10 +1,14 @@
 //! The operations that the operator starts. Hosts are given by their names.
 
 use super::Owner;
+use std::ops::Range;
 use std::time::Duration;
 
 /// A timeout that no operation reaches without a fault.
 pub const LONG_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// Timeouts that only an operation reaches that waits in vain.
+pub const MEDIUM_TIMEOUTS: Range<Duration> = Duration::from_secs(14)..Duration::from_secs(30);
 
 /// The start of an operation. The operator does not wait for its end, and may repeat the order.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,7 +17,7 @@ pub struct OperationOrder {
     pub id: String,
     /// What it does.
     pub work: Work,
-    /// [`LONG_TIMEOUT`], or a few seconds.
+    /// [`LONG_TIMEOUT`], one of [`MEDIUM_TIMEOUTS`], or a few seconds.
     pub timeout: Duration,
     /// Whether the client disappears after the start. That stops an upload.
     pub is_abandoned: bool,

@@ -1,7 +1,9 @@
 //! What the manual says about a new definition of the site: whether it is refused, and which
 //! volumes its preview names.
 
-use super::{AppSpec, CopyState, MountSpec, Owner, SiteFile, SiteView, Storage, Usage};
+use super::{
+    AppSpec, CopyState, MountSpec, OWN_PATH, Owner, SiteFile, SiteView, Storage, Usage, VolumeSpec,
+};
 use std::collections::BTreeSet;
 
 /// The expected response to a new definition.
@@ -61,6 +63,47 @@ impl SiteFile {
             }
         }
         None
+    }
+
+    /// Whether the volume `to` has taken the place that `from` has in `before`.
+    #[must_use]
+    pub fn is_conversion_of(
+        &self,
+        before: &SiteFile,
+        from: &Owner,
+        to: &str,
+        is_unsized: bool,
+    ) -> bool {
+        let name = from.name();
+        let Some(new) = self.volumes.get(to) else {
+            return false;
+        };
+        let is_volume_right = match (from, before.volumes.get(name)) {
+            (Owner::App(_), _) => new.has_backups && new.size_mib.is_none() == is_unsized,
+            (Owner::Volume(_), Some(old)) => {
+                let size_mib = old.size_mib.filter(|_| !is_unsized);
+                *new == VolumeSpec {
+                    size_mib,
+                    ..old.clone()
+                }
+            }
+            (Owner::Volume(_), None) => true,
+        };
+        let is_app_right = |(app, old): (&String, &AppSpec)| {
+            let mut mounts = old.mounts().to_vec();
+            for mount in mounts.iter_mut().filter(|one| one.volume == name) {
+                mount.volume = to.into();
+            }
+            if app == name {
+                mounts.push(MountSpec {
+                    volume: to.into(),
+                    path: OWN_PATH.into(),
+                    usage: Usage::WritesAlone,
+                });
+            }
+            mounts.iter().all(|one| one.volume != to) || mounts_of(self, app) == mounts
+        };
+        is_volume_right && !self.volumes.contains_key(name) && before.apps.iter().all(is_app_right)
     }
 }
 
@@ -205,7 +248,9 @@ impl SiteView {
                 // A renamed app may see an empty volume where its predecessor had this one.
                 let is_replaced =
                     empty_paths.contains(&mount.path) && next.users(&mount.volume).is_empty();
-                if is_switched || is_replaced {
+                let goes_without =
+                    (next.apps.get(name)).is_some_and(|one| one.usage(&mount.volume).is_none());
+                if is_switched || is_replaced || goes_without {
                     left.insert(volume(&mount.volume));
                 }
             }

@@ -1,16 +1,22 @@
 //! The backups on the disks of the simulated agents.
 
 use super::agents::{CallResult, SCHEDULER, failure};
-use super::apps::path;
+use super::apps::{definition, path};
 use super::observe::has_volume;
-use super::{Context, SimulatedOperator, enforce};
-use crate::operator::model::{BackupLedger, BackupOrder, Order, Verdict};
+use super::rescuable::Rescuable;
+use super::{Context, Phase, SimulatedOperator, enforce};
+use crate::network::pick;
+use crate::operator::model::{
+    BackupLedger, BackupOrder, Build, Order, Overview, Verdict, Workload,
+};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 use tepui_core::agent::backup_space::{Admission, Disk};
+use tepui_core::rng::Rng;
 use tepui_services::{
     AgentCall, AgentError, AgentErrorKind, AgentRequest, AgentResponse, BackupCopy, BackupJob,
-    BackupLabel, BackupOrigin, BackupRequest, Request, Services, StoredBackup,
+    BackupLabel, BackupOrigin, BackupRequest, DeletionCause, Request, Services, StoredBackup,
 };
 use tepui_workload::Agent;
 
@@ -19,8 +25,25 @@ const DISK: Disk = Disk {
     available_bytes: 1 << 30,
 };
 
+const TROUBLE_LASTS_MAX: Duration = Duration::from_secs(70);
+
+/// What keeps a running agent from its work on backups.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Trouble {
+    /// The scheduler cannot reach the agent's backups.
+    Silent,
+    /// The disk has no space for backups.
+    Full,
+    /// The agent lists its backups, but fails to store or delete one.
+    ReadOnly,
+    /// The backups of the agent's own volumes fail.
+    Unreadable,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Backups {
+    /// Whether the operator mostly lets the apps with backups run, so that these accumulate.
+    is_patient: bool,
     pub ledger: BackupLedger,
     /// The backups on the disks, each with its host.
     files: BTreeMap<Arc<str>, (String, StoredBackup)>,
@@ -39,6 +62,13 @@ pub(super) fn request(order: &BackupOrder) -> Request {
 }
 
 impl Backups {
+    pub fn new(rng: &mut Rng) -> Backups {
+        Backups {
+            is_patient: rng.chance(2, 3),
+            ..Backups::default()
+        }
+    }
+
     /// Records the effects of an order that is being given.
     pub fn allow(&mut self, order: &Order) {
         match order {
@@ -110,10 +140,141 @@ impl Backups {
     }
 }
 
+/// Checks which deployments need the permission `run`, because they can displace backups.
+pub(super) fn check_permission(leader: &Services, build: &Build) -> Verdict {
+    let new = definition(build);
+    let old = leader
+        .app(&new.id)
+        .map(|view| Arc::clone(&view.definition.app));
+    let is_risky = match (
+        old.as_ref().and_then(|app| app.backup.as_ref()),
+        &new.backup,
+    ) {
+        (_, None) => false,
+        (None, Some(_)) => true,
+        (Some(old), Some(new)) => {
+            new.keep < old.keep || new.every < old.every || new.command != old.command
+        }
+    };
+    let statuses = leader.backup_statuses();
+    let has_backups = leader.backups().iter().any(|view| {
+        let backup = &view.backup;
+        backup.app == new.id
+            && backup.origin == BackupOrigin::Scheduled
+            && view.deletion.is_none()
+            && statuses.iter().any(|one| one.volume == backup.label.volume)
+    });
+    let expected = old.is_some() && is_risky && has_backups;
+    if leader.endangers_backups(old.as_deref(), &new) != expected {
+        let found = format!(
+            "{:?} for {} must need `run`: {expected}",
+            new.backup, new.id
+        );
+        return Err(("operator.backups-are-deleted-by-order", found));
+    }
+    Ok(())
+}
+
 impl SimulatedOperator {
+    /// Draws an order of the random phase.
+    pub(super) fn draw_order(&mut self, leader: &Services, overview: &Overview) -> Option<Order> {
+        let is_patient = self.backups.as_ref().is_some_and(|one| one.is_patient);
+        if !is_patient || self.rng.chance(1, 6) {
+            return self.operator.draw(overview);
+        }
+        let workload = pick(&mut self.rng, &[Workload::Database, Workload::Pair]);
+        let mut apps = overview.apps.iter();
+        let exists = apps.any(|app| app.workload == workload && app.instances > 0);
+        let backups = leader.backups();
+        let order = match self.rng.below(20) {
+            drawn if drawn == 0 || !exists => {
+                let build = self.operator.good_build(workload);
+                return Some(Order::Deploy { build, force: true });
+            }
+            1 => return self.operator.undo(overview),
+            2 | 3 => BackupOrder::Make(workload),
+            4 if !backups.is_empty() => {
+                BackupOrder::Wipe(pick(&mut self.rng, &backups).backup.label.id.to_string())
+            }
+            _ => return None,
+        };
+        Some(Order::VolumeBackup(order))
+    }
+
+    /// Starts and ends the hosts' troubles, and sometimes removes a backup's file.
+    pub(super) fn disturb_backups(&mut self, cx: &mut Context<'_>) {
+        let now = cx.now();
+        let is_random = self.phase == Phase::Random;
+        self.troubles.retain(|_, (_, end)| is_random && now < *end);
+        let Some(backups) = self
+            .backups
+            .as_mut()
+            .filter(|one| one.is_patient && is_random)
+        else {
+            return;
+        };
+        if self.rng.chance(1, 50) {
+            use Trouble::{Full, ReadOnly, Silent, Unreadable};
+            let host = pick(&mut self.rng, &self.hosts).name;
+            let trouble = pick(
+                &mut self.rng,
+                &[Silent, Silent, Silent, Full, ReadOnly, Unreadable],
+            );
+            let lasts = self.rng.between(Duration::ZERO, TROUBLE_LASTS_MAX);
+            cx.note(|| format!("the backups of {host} are {trouble:?} for {lasts:?}"));
+            self.troubles.insert(host, (trouble, now + lasts));
+        }
+        if self.rng.chance(1, 40) && !backups.files.is_empty() {
+            let id = pick(
+                &mut self.rng,
+                &Vec::from_iter(backups.files.keys().cloned()),
+            );
+            cx.note(|| format!("the file of the backup {id} is lost"));
+            backups.files.remove(&id);
+        }
+        self.strand_expired_backup(cx);
+    }
+
+    /// Sometimes lets the host of an expired backup return only once the newer ones are lost.
+    fn strand_expired_backup(&mut self, cx: &mut Context<'_>) {
+        if !self.rng.chance(1, 30) {
+            return;
+        }
+        let leader = cx.leader().and_then(Rescuable::services);
+        let backups = leader.map(Services::backups).unwrap_or_default();
+        let Some(view) = backups.iter().find(|one| {
+            one.deletion == Some(DeletionCause::Expired)
+                && self.has_trouble(&one.backup.agent.hostname, Trouble::Silent)
+        }) else {
+            return;
+        };
+        // A repetition would postpone the return.
+        if self.troubles.len() == self.hosts.len() {
+            return;
+        }
+        let first = &view.backup.agent.hostname;
+        cx.note(|| format!("the backups of all hosts are Silent, and {first} returns first"));
+        for host in &self.hosts {
+            let seconds = if host.name == *first { 10 } else { 22 };
+            let trouble = (Trouble::Silent, cx.now() + Duration::from_secs(seconds));
+            self.troubles.insert(host.name.clone(), trouble);
+        }
+    }
+
+    fn has_trouble(&self, host: &str, trouble: Trouble) -> bool {
+        self.troubles
+            .get(host)
+            .is_some_and(|(own, _)| *own == trouble)
+    }
+
+    /// Whether the backups on this host can be read.
+    pub(super) fn provides_backups(&self, cx: &Context<'_>, host: &str) -> bool {
+        cx.reserved_on(host).is_some() && !self.has_trouble(host, Trouble::Silent)
+    }
+
     /// Fails unless the agent has this backup.
     pub(super) fn find_backup(&self, agent: &Agent, id: &str) -> Result<(), AgentError> {
-        if !self.responds(agent) {
+        if !self.responds(agent) || self.has_trouble(&agent.hostname, Trouble::Silent) {
             return Err(AgentError::no_response());
         }
         let file = self.backups.as_ref().and_then(|all| all.files.get(id));
@@ -152,7 +313,14 @@ impl SimulatedOperator {
                 }
                 result.map(AgentResponse::Stored)
             }
-            _ if !self.responds(agent) => Err(AgentError::no_response()),
+            _ if !self.responds(agent) || self.has_trouble(&agent.hostname, Trouble::Silent) => {
+                Err(AgentError::no_response())
+            }
+            AgentRequest::DeleteBackup(_)
+                if self.has_trouble(&agent.hostname, Trouble::ReadOnly) =>
+            {
+                Err(failure(AgentErrorKind::Other, "the disk is read-only"))
+            }
             AgentRequest::DeleteBackup(id) => {
                 let file = backups.files.get(id);
                 if file.is_some_and(|(host, _)| *host == agent.hostname) {
@@ -165,9 +333,13 @@ impl SimulatedOperator {
             _ => {
                 let own = (backups.files.values()).filter(|(host, _)| *host == agent.hostname);
                 let own = Vec::from_iter(own.map(|(_, stored)| (SCHEDULER.into(), stored.clone())));
+                let free_bytes = match self.has_trouble(&agent.hostname, Trouble::Full) {
+                    true => 0,
+                    false => DISK.reported_bytes(own.len()),
+                };
                 Ok(AgentResponse::Listing {
                     agent_id: agent.id.to_string(),
-                    free_bytes: DISK.reported_bytes(own.len()),
+                    free_bytes,
                     backups: own,
                 })
             }
@@ -189,6 +361,10 @@ impl SimulatedOperator {
         if !self.responds(&copy.target) {
             return Err(AgentError::no_response());
         }
+        let trouble = self.troubles.get(&copy.target.hostname);
+        if trouble.is_some_and(|(trouble, _)| *trouble != Trouble::Unreadable) {
+            return Err(failure(AgentErrorKind::Other, "it cannot store the backup"));
+        }
         let existing = backups.files.get(&label.id).map(|(_, stored)| stored);
         match Admission::of(label, existing.map(|stored| &stored.label)) {
             Admission::Confirm => return Ok(existing.map_or(0, |stored| stored.bytes)),
@@ -196,6 +372,7 @@ impl SimulatedOperator {
             Admission::Fetch => {}
         }
         let is_readable = has_volume(cx, source, &label.volume) == Some(true)
+            && !self.has_trouble(source, Trouble::Unreadable)
             && !self.unmounted.contains_key(&*label.volume);
         if !is_readable || self.is_truncated() {
             cx.probe("operator.backup-failed");

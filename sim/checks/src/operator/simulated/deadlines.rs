@@ -3,6 +3,7 @@
 //! A wait counts only while the work is really possible: the leader is subscribed and has stored
 //! its writes, and the hosts that it needs are in service. So the deadlines also hold under faults.
 
+use super::backups::Trouble;
 use super::checks::{NOTICED_WITHIN, has_processes, has_user};
 use super::observe::has_volume;
 use super::rescuable::Rescuable;
@@ -14,7 +15,8 @@ use std::time::Duration;
 use tepui_core::ids::AgentId;
 use tepui_core::time::{Wall, doubled};
 use tepui_services::{
-    BackupOrigin, BackupPolicy, BackupView, Retention, Services, VolumeState, VolumeView,
+    Availability, BackupOrigin, BackupPolicy, BackupView, PathId, Retention, Services, VolumeState,
+    VolumeView,
 };
 
 /// The time for the driver's steps, many of which are delayed or lose their result.
@@ -38,6 +40,8 @@ enum Duty {
     MakeBackup { volume: Arc<str>, failures: u32 },
     /// The backup is surplus or wiped.
     DeleteBackup { id: Arc<str> },
+    /// The backup's listed state is wrong.
+    ListBackup { id: Arc<str>, is_readable: bool },
     /// The volume of a destroyed app must expire.
     ExpireVolume { volume: Arc<str>, until: Wall },
     /// The volume has expired or was wiped, and must leave its disk.
@@ -53,13 +57,17 @@ impl Duty {
             }
             Duty::MakeBackup { .. } => ("operator.backup-retry-due", "operator.backups-are-made"),
             Duty::DeleteBackup { .. } => ("operator.backup-surplus", "operator.backups-expire"),
+            Duty::ListBackup { .. } => (
+                "operator.backup-state-due",
+                "operator.backups-are-listed-truly",
+            ),
             Duty::ExpireVolume { .. } => ("operator.expiry-due", "operator.volumes-expire"),
             Duty::DestroyVolume { .. } => ("operator.destroy-due", "operator.volumes-expire"),
         }
     }
 }
 
-/// An agent that is registered, and is neither drained nor deactivated.
+/// An agent that is registered, and is neither drained, deactivated nor in trouble with backups.
 #[derive(Debug)]
 struct InService {
     agent_id: AgentId,
@@ -82,13 +90,14 @@ pub(super) struct Deadlines {
 }
 
 impl Deadlines {
-    fn watch_hosts(&mut self, cx: &Context<'_>) {
+    fn watch_hosts(&mut self, cx: &Context<'_>, troubled: &BTreeMap<String, (Trouble, Duration)>) {
         let mut earlier = std::mem::take(&mut self.in_service);
         let Some(leading) = cx.leading() else {
             return;
         };
         for (agent_id, host) in cx.usable_agents() {
-            if leading.operator_state().marks.contains_key(agent_id) {
+            if leading.operator_state().marks.contains_key(agent_id) || troubled.contains_key(host)
+            {
                 continue;
             }
             let starts = cx.node(host).map_or(0, |node| cx.starts_of(node));
@@ -136,27 +145,40 @@ impl Deadlines {
     }
 }
 
-fn millis(span: Duration) -> i64 {
+pub(super) fn millis(span: Duration) -> i64 {
     i64::try_from(span.as_millis()).expect("the operator's periods are short")
 }
 
-fn period_of(policy: &BackupPolicy, time: Wall) -> i64 {
+pub(super) fn period_of(policy: &BackupPolicy, time: Wall) -> i64 {
     (time.0 - millis(policy.at)).div_euclid(millis(policy.every))
 }
 
 /// The backup policy of the app that an attached volume belongs to.
-fn policy_of(leader: &Services, volume: &VolumeView) -> Option<BackupPolicy> {
+pub(super) fn policy_of(leader: &Services, volume: &VolumeView) -> Option<BackupPolicy> {
     if volume.state != VolumeState::Attached {
         return None;
+    }
+    if volume.definition.app.id.is_named_volume() {
+        return volume.definition.app.backup.clone();
     }
     let view = leader.app(&volume.definition.app.id)?;
     view.definition.app.backup.clone()
 }
 
+/// Whether a user must decide which data the app uses.
+pub(super) fn is_disputed(leader: &Services, volumes: &[VolumeView], app: &PathId) -> bool {
+    let mut own = volumes.iter().filter(|one| one.definition.app.id == *app);
+    own.any(|one| one.retention == Retention::Disputed)
+        || leader
+            .strays()
+            .iter()
+            .any(|one| one.app == *app && one.is_disputed)
+}
+
 impl SimulatedOperator {
     /// Checks that no work is overdue. Call this every [`LOOK_EVERY`].
     pub(super) fn check_deadlines(&mut self, cx: &mut Context<'_>) -> Verdict {
-        self.deadlines.watch_hosts(cx);
+        self.deadlines.watch_hosts(cx, &self.troubles);
         let leader = cx.leader().and_then(Rescuable::services);
         let Some((leader, wall)) = leader.zip(cx.leader_wall()) else {
             return Ok(());
@@ -172,8 +194,9 @@ impl SimulatedOperator {
         }
         let volumes = leader.volumes();
         let mut due = self.due_deletions(cx, leader, &volumes);
-        if leader.has_backup_work() {
+        if self.backups.is_some() {
             due.extend(self.due_backups(cx, leader, &volumes, wall));
+            due.extend(self.misstated_backups(cx, leader));
             due.extend(self.surplus_backups(cx, leader, &volumes, wall));
         }
         let earlier = std::mem::take(&mut self.deadlines.waited);
@@ -238,7 +261,6 @@ impl SimulatedOperator {
             return due;
         };
         let statuses = leader.backup_statuses();
-        let strays = leader.strays();
         for view in volumes.iter().filter(|one| one.kept.is_none()) {
             let status = statuses.iter().find(|one| one.volume == view.key);
             let failures = backups.ledger.failures(&view.key);
@@ -246,15 +268,10 @@ impl SimulatedOperator {
                 let earlier = &mut self.deadlines.earlier_failures;
                 earlier.insert(Arc::clone(&view.key), failures);
             }
-            let app = &view.definition.app.id;
-            let is_disputed = strays.iter().any(|one| one.app == *app && one.is_disputed)
-                || volumes.iter().any(|one| {
-                    one.definition.app.id == *app && one.retention == Retention::Disputed
-                });
             let Some(source) = &view.agent else {
                 continue;
             };
-            if is_disputed
+            if is_disputed(leader, volumes, &view.definition.app.id)
                 || !self.deadlines.serves(&source.hostname, &source.id)
                 || !self.deadlines.has_target(&source.hostname, cx.now())
             {
@@ -299,8 +316,28 @@ impl SimulatedOperator {
             label.volume == volume.key
                 && (0..=1).contains(&ahead)
                 && backups.ledger.is_scheduled(&label.id)
-                && cx.reserved_on(host).is_some()
+                && self.provides_backups(cx, host)
         })
+    }
+
+    fn misstated_backups(&self, cx: &Context<'_>, leader: &Services) -> Vec<(Duty, Duration)> {
+        let mut due = Vec::new();
+        for view in leader.backups() {
+            let id = Arc::clone(&view.backup.label.id);
+            let agent = &view.backup.agent;
+            let is_readable = self.is_readable(cx, &id);
+            let is_wrong = match view.availability {
+                Availability::Unknown => true,
+                Availability::Available => !is_readable,
+                Availability::Unreachable | Availability::Missing => {
+                    is_readable && self.deadlines.serves(&agent.hostname, &agent.id)
+                }
+            };
+            if is_wrong {
+                due.push((Duty::ListBackup { id, is_readable }, DRIVER_SLACK));
+            }
+        }
+        due
     }
 
     fn surplus_backups(

@@ -25,7 +25,7 @@ impl SimulatedOperator {
         overview: &Overview,
     ) -> Option<Order> {
         if self.phase == Phase::Random {
-            return self.operator.draw(overview);
+            return self.draw_order(leader, overview);
         }
         if let Some(order) = self.operator.undo(overview) {
             return Some(order);

@@ -19,10 +19,10 @@ pub(super) struct Expiries {
 }
 
 impl SimulatedOperator {
-    /// Whether the backup is on the disk of a host whose agent runs.
+    /// Whether the backup is on the disk of a host whose agent responds.
     pub(super) fn is_readable(&self, cx: &Context<'_>, id: &str) -> bool {
         let mut files = self.backups.iter().flat_map(Backups::files);
-        files.any(|(host, label)| *label.id == *id && cx.reserved_on(host).is_some())
+        files.any(|(host, label)| *label.id == *id && self.provides_backups(cx, host))
     }
 
     /// Whether the leader may rely on a backup: it can be read, or was lost so recently that the
@@ -61,6 +61,9 @@ impl SimulatedOperator {
         }
         for view in &views {
             let label = &view.backup.label;
+            if view.deletion.is_none() && earlier.contains(&label.id) {
+                cx.probe("operator.backup-listed-again");
+            }
             if view.deletion != Some(DeletionCause::Expired) || earlier.contains(&label.id) {
                 continue;
             }

@@ -2,6 +2,7 @@
 
 mod agents;
 mod apps;
+mod backup_rules;
 mod backups;
 mod checks;
 mod copy;
@@ -98,6 +99,8 @@ pub(crate) struct SimulatedOperator {
     backup: Option<Arc<Entries>>,
     /// The backups of volumes, if the scenario has them.
     backups: Option<backups::Backups>,
+    /// The hosts whose work on backups fails, each with the end of that trouble.
+    troubles: BTreeMap<String, (backups::Trouble, Duration)>,
     /// The pending request. The operator gives one order at a time.
     open: Option<(u64, Option<Order>)>,
     driver: Option<agents::Driver>,
@@ -185,6 +188,7 @@ impl Users for SimulatedOperator {
         if settings.sharing {
             operator.add_sharing();
         }
+        let backups = settings.backups.then(|| backups::Backups::new(&mut rng));
         SimulatedOperator {
             every: settings.every,
             keep_volumes,
@@ -202,7 +206,8 @@ impl Users for SimulatedOperator {
             hosts: (1..=settings.agents).map(host).collect(),
             network: NetworkHosts::default(),
             backup: None,
-            backups: settings.backups.then(backups::Backups::default),
+            backups,
+            troubles: BTreeMap::new(),
             open: None,
             driver: None,
             copies: copy::Copies::default(),
@@ -257,6 +262,7 @@ impl Users for SimulatedOperator {
         }
         cx.wake_after(LOOK_EVERY, 0);
         self.look_at_hosts(cx);
+        self.disturb_backups(cx);
         self.drive_agents(cx);
         self.attend_copies(cx);
         let verdict = self.check_deletions(cx);
@@ -381,6 +387,9 @@ impl Users for SimulatedOperator {
     }
 
     fn on_handled(&mut self, cx: &mut Context<'_>) {
+        if let Some(leader) = cx.leader() {
+            enforce(cx, leader.backup_verdict.clone());
+        }
         let Some(leader) = cx.leader().and_then(Rescuable::services) else {
             return;
         };

@@ -2,7 +2,7 @@
 
 use super::apps::{definition, group, path};
 use super::rescuable::{Input, Rescuable};
-use super::{Context, SimulatedOperator, routing};
+use super::{Context, SimulatedOperator, enforce, routing};
 use crate::operator::model::{Order, Overview, Steering};
 use std::sync::Arc;
 use tepui_core::ids::{AgentId, FrameworkId, TaskId};
@@ -150,6 +150,11 @@ impl SimulatedOperator {
         self.approvals.allow(&order, overview);
         if let Some(backups) = &mut self.backups {
             backups.allow(&order);
+        }
+        if let Order::Deploy { build, .. } = &order
+            && let Some(leader) = cx.leader().and_then(Rescuable::services)
+        {
+            enforce(cx, super::backups::check_permission(leader, build));
         }
         self.change_disks(cx, &order);
         if let Some(request) = request(&order) {

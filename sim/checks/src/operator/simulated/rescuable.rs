@@ -5,11 +5,14 @@
 //! is the only effect of a rescue that the scheduler can observe. The masters' own records are not
 //! rolled back.
 
+use super::backup_rules::{BackupRules, Lists};
+use crate::operator::model::Verdict;
 use crate::successor;
 use std::sync::Arc;
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::invariant::{self, Cost, Invariant};
 use tepui_core::message::directives::{Directives, SchedulerReport};
+use tepui_core::model::Domain;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::Event;
 use tepui_core::scheduler::replicated::{Entries, RESCUED, Replicated, Step};
@@ -31,6 +34,9 @@ pub(crate) struct Rescuable {
     services: Option<Services>,
     entries: Entries,
     config: Config,
+    backup_rules: BackupRules,
+    /// The first violation of those rules.
+    pub backup_verdict: Verdict,
 }
 
 impl Rescuable {
@@ -50,6 +56,21 @@ impl Rescuable {
         next.and_then(|next| successor::compare_services(live, &next, now))
             .err()
     }
+}
+
+/// Puts the agents with the attribute `zone` into that zone, since a scenario cannot name domains.
+fn with_zones(event: &Event) -> Option<Event> {
+    let Event::Offers(offers) = event else {
+        return None;
+    };
+    let mut offers = offers.clone();
+    for offer in &mut offers {
+        let zone = offer.attributes.iter().find(|one| *one.name == *"zone");
+        let zone = zone?.value.to_string();
+        let region = String::from("home");
+        Arc::make_mut(offer).domain = Some(Domain { region, zone });
+    }
+    Some(Event::Offers(offers))
 }
 
 impl AppScheduler for Rescuable {
@@ -80,10 +101,15 @@ impl Replicated for Rescuable {
             services: Some(Services::restore(config, now, term, rng, entries)?),
             entries: entries.clone(),
             config: config.clone(),
+            backup_rules: BackupRules::default(),
+            backup_verdict: Ok(()),
         })
     }
 
     fn on_event(&mut self, now: Now, event: &Event, step: &mut Step<Output>) {
+        self.backup_rules.on_event(event);
+        let zoned = with_zones(event);
+        let event = zoned.as_ref().unwrap_or(event);
         if let Some(services) = &mut self.services {
             services.on_event(now, event, step);
         }
@@ -92,6 +118,16 @@ impl Replicated for Rescuable {
 
     fn on_request(&mut self, now: Now, input: Input, step: &mut Step<Output>) -> Option<Answer> {
         let answer = match input {
+            Input::Request(Request::Backups(request)) if self.backup_verdict.is_ok() => {
+                let services = self.services.as_mut()?;
+                let before = Lists::before(services, now, &request);
+                let answer = services.on_request(now, Request::Backups(request.clone()), step);
+                if let Ok(reply) = &answer {
+                    let rules = &mut self.backup_rules;
+                    self.backup_verdict = rules.check(services, now, &request, reply, &before);
+                }
+                Some(answer)
+            }
             Input::Request(request) => Some(self.services.as_mut()?.on_request(now, request, step)),
             Input::Rescue(backup) => {
                 self.services = None;

@@ -523,7 +523,8 @@ impl SiteOperator {
             _ => Some(&*copy.replaced.as_ref()?.key),
         });
         let mut volumes = services(cx).into_iter().flat_map(Services::volumes);
-        let spare = volumes.find(|view| view.key == transfer.spare.key);
+        // An exchange may arrive after its operation has ended, and the name was defined again.
+        let spare = volumes.find(|view| view.key == transfer.spare.key && one.is_running());
         let is_unsized = spare.map(|view| view.definition.app.is_unsized_volume());
         if planned != Some(origin)
             || transfer.keeps_set_id != one.volumes.keeps_set_id

@@ -1,12 +1,16 @@
 //! Aims faults, cancellations and conflicting orders at the phases of operations.
 
-use super::tracked::Harm;
+use super::tracked::{Harm, Tracked, Trouble};
 use super::{Context, SiteOperator, Stage, Wake};
-use crate::operator::model::Order;
+use crate::operator::model::{Order, Work};
 use std::time::Duration;
+use tepui_core::master::MasterNode;
 use tepui_core::procedure::Phase;
 use tepui_sim::replicated::Intervention;
 use tepui_sim::scenario::{Action, Direction, Partition, Shape, Target};
+
+/// The time after which the leading master no longer counts on a stopped one.
+const ABSENCE_SHOWS_IN: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Blow {
@@ -134,6 +138,104 @@ impl SiteOperator {
         }
     }
 
+    /// Gives an order. An operation about hosts is sometimes cancelled soon, and may find its agent
+    /// deactivated.
+    pub(super) fn give_with_plot(&mut self, cx: &mut Context<'_>, order: Order) {
+        let Order::Start(start) = &order else {
+            return self.give(cx, order);
+        };
+        let is_new = start.work.owner().is_none() && !self.operations.contains_key(&start.id);
+        if is_new && matches!(start.work, Work::RemoveHost { .. }) && self.stop_follower(cx) {
+            return self.wake_after(cx, ABSENCE_SHOWS_IN, Wake::Give(Box::new(order)));
+        }
+        if !is_new || self.aim_rate == 0 || !self.rng.chance(1, 5) {
+            return self.give(cx, order);
+        }
+        let mut wait = Duration::ZERO;
+        if !matches!(start.work, Work::Rebalance { .. })
+            && self.rng.chance(1, 2)
+            && let Some(agent_id) = &self.weather.hosts[start.work.hosts()[0]].agent_id
+        {
+            let agent_id = agent_id.to_string();
+            self.give(cx, Order::Deactivate { agent_id });
+            wait = Duration::from_millis(700);
+        }
+        let cancel = Order::Cancel {
+            id: start.id.clone(),
+            reactivate: self.rng.chance(3, 4),
+        };
+        let later = wait + self.draw_time(1_500);
+        self.wake_after(cx, wait, Wake::Give(Box::new(order)));
+        self.wake_after(cx, later, Wake::Give(Box::new(cancel)));
+    }
+
+    /// Sometimes stops one of three masters, so that no other one can be removed. Returns whether
+    /// it did.
+    fn stop_follower(&mut self, cx: &mut Context<'_>) -> bool {
+        let Some(log) = cx.leading_master().map(MasterNode::log) else {
+            return false;
+        };
+        // Further faults would leave no quorum.
+        let is_safe = log.membership().count() == 3
+            && self.aim_rate == 0
+            && self.weather.random_faults == 0
+            && self.weather.absent_master.is_none()
+            && self
+                .operations
+                .values()
+                .all(|one| one.host_work.is_none() || !one.is_unfinished());
+        let follower = log.membership().others(log.me()).next();
+        let Some(id) = follower.filter(|_| is_safe && self.rng.chance(1, 2)) else {
+            return false;
+        };
+        let lasts = ABSENCE_SHOWS_IN + Duration::from_secs(1);
+        self.inject(
+            cx,
+            Action::Crash(Target::Named(format!("master-{}", id.0))),
+            lasts,
+        );
+        self.weather.absent_master = Some((id, cx.now() + ABSENCE_SHOWS_IN..cx.now() + lasts));
+        true
+    }
+
+    /// Sometimes stops the whole scheduler or the target of a move before an operation about hosts,
+    /// or plans a change of the leading master late in its wait.
+    pub(super) fn plot_against(&mut self, cx: &mut Context<'_>, one: &mut Tracked) {
+        if self.stage != Stage::Random || self.aim_rate == 0 {
+            return;
+        }
+        if self.rng.chance(1, 14) {
+            let names = (1..=2).map(|number| format!("{}-{number}", super::LOGIC));
+            let mut all = Vec::from_iter(names.filter(|name| cx.node(name).is_some()));
+            if all.is_empty() {
+                all.push(super::LOGIC.into());
+            }
+            let lasts = Duration::from_secs(7) + self.draw_time(11_000);
+            let all = Target::List(all.into_iter().map(Target::Named).collect());
+            self.inject(cx, Action::Crash(all), lasts);
+            self.weather.lose_leader(cx.now() + lasts);
+            self.weather.shake(cx.now() + lasts);
+            self.spoil_all();
+            one.spoil();
+        } else if let Some(target) = one.target.clone().filter(|_| self.rng.chance(1, 8)) {
+            // The replacement starts on another host after 30 s.
+            let lasts = Duration::from_secs(33);
+            self.inject(cx, Action::Crash(Target::Named(target.clone())), lasts);
+            self.disturb_host(&target, cx.now() + lasts);
+            one.spoil();
+        } else if one.trouble == Trouble::Crashes && self.rng.chance(2, 3) {
+            let wait = self.rng.between(one.timeout / 2, one.timeout);
+            self.wake_after(cx, wait, Wake::Failover(one.order.id.clone()));
+        }
+    }
+
+    pub(super) fn fail_over_during(&mut self, cx: &mut Context<'_>, id: &str) {
+        if self.stage == Stage::Random && self.operations[id].is_running() {
+            self.hit_leader(cx, Target::Leader);
+            self.spoil_all();
+        }
+    }
+
     fn draw_time(&mut self, longest_millis: u64) -> Duration {
         let longest = Duration::from_millis(longest_millis);
         self.rng.between(Duration::from_millis(100), longest)
@@ -146,16 +248,21 @@ impl SiteOperator {
 
     fn hit_leader(&mut self, cx: &mut Context<'_>, leader: Target) {
         let lasts = self.draw_time(1_500);
-        let action = match self.rng.chance(1, 5) {
+        let is_pause = self.rng.chance(1, 5);
+        let action = match is_pause {
             true => Action::Pause(leader),
             false => Action::Crash(leader),
         };
         self.inject(cx, action, lasts);
         self.weather.lose_leader(cx.now() + lasts);
+        // After a jump of its clock, the next leader may consider any deadline passed.
+        let are_clocks_right = self.weather.random_faults == 0;
         for one in self.unfinished_mut() {
             one.harm = match one.harm {
-                Harm::Nothing => Harm::Failover,
-                Harm::Failover | Harm::Other => Harm::Other,
+                // A paused scheduler can take a task for ready that has crashed meanwhile.
+                _ if is_pause && one.trouble == Trouble::Crashes => Harm::Other,
+                Harm::Nothing if are_clocks_right => Harm::Failover,
+                _ => Harm::Other,
             };
         }
     }

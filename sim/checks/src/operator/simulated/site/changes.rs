@@ -1,5 +1,6 @@
 //! Judges the scheduler's responses to changes of the site and to decisions about its volumes.
 
+use super::tracked::Tracked;
 use super::view::{id_of, owner_of, owner_of_key};
 use super::watched::Decision;
 use super::{Context, SiteOperator};
@@ -10,7 +11,7 @@ use crate::operator::model::{
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tepui_core::procedure::Phase;
-use tepui_services::{DataChanges, DataFate, Error, Reply, Request};
+use tepui_services::{Changed, DataChanges, DataFate, Error, Reply, Request};
 
 const REFUSALS: &str = "site.refusals-have-a-reason";
 const RULES: &str = "site.invalid-orders-are-refused";
@@ -36,6 +37,58 @@ fn differences(before: &SiteFile, after: &SiteFile, with_scaled: bool) -> BTreeS
     owners
 }
 
+/// Checks that a change which looks like a rename says how to keep the data.
+fn check_remedy(preview: &Changed, decision: &Decision) -> Verdict {
+    let data = &preview.data;
+    let ([left], [empty]) = (&data.left_behind[..], &data.start_empty[..]) else {
+        return Ok(());
+    };
+    let (from, to) = (left.owner.shown(), empty.owner.shown());
+    let is_refused = !data.unconfirmed.is_empty();
+    let remedy = match (left.owner.is_named_volume(), empty.owner.is_named_volume()) {
+        (false, false) => format!("tepui volumes convert {from}"),
+        _ if !is_refused => return Ok(()),
+        (true, true) => format!("tepui volumes rename {from} {to}"),
+        (false, true) => format!("tepui volumes convert {from} --name {to}"),
+        (true, false) => format!("mount {from}"),
+    };
+    let is_hinted = preview.hints.iter().any(|one| one.text.contains(&remedy));
+    let is_told = match &decision.answer {
+        Err(error @ Error::Invalid(_)) => format!("{error:?}").contains(&remedy),
+        _ => true,
+    };
+    match is_hinted && is_told {
+        true => Ok(()),
+        false => Err((PREVIEWS, format!("nothing says `{remedy}`"))),
+    }
+}
+
+/// Whether an order takes a volume away from an operation, or gives its volumes another user.
+fn is_obstacle(one: &Tracked, decision: &Decision) -> bool {
+    let mut listed = decision.operations.iter();
+    let view = listed.find(|view| view.view.procedure.id == one.id);
+    let mut pairs = view.iter().flat_map(|view| &view.volumes);
+    if let Order::Site(
+        SiteOrder::Wipe(key)
+        | SiteOrder::SetAside(key)
+        | SiteOrder::Undelete {
+            replace: Some(key), ..
+        },
+    ) = &*decision.order
+    {
+        return pairs.any(|(spare, source)| **spare == **key || source.as_deref() == Some(key));
+    }
+    let (before, after) = (&decision.before.file, &decision.after);
+    pairs.any(|(spare, _)| {
+        let Owner::Volume(name) = owner_of_key(spare) else {
+            return false;
+        };
+        let users = after.users(&name);
+        (after.volumes.contains_key(&name) && !before.volumes.contains_key(&name))
+            || (users.iter()).any(|(app, _)| !one.volumes.stopped_apps.contains(*app))
+    })
+}
+
 impl SiteOperator {
     pub(super) fn judge(&mut self, cx: &mut Context<'_>, decision: &Decision) -> Verdict {
         cx.note(|| match &decision.answer {
@@ -49,6 +102,13 @@ impl SiteOperator {
             Order::Site(order) => {
                 if let SiteOrder::Deploy { file, force, .. } = order {
                     self.judge_file(cx, file, *force, decision)?;
+                }
+                if let (
+                    SiteOrder::Rollback(_) | SiteOrder::DestroyApp(_) | SiteOrder::Destroy,
+                    Ok(Reply::Changed(changed)),
+                ) = (order, &decision.answer)
+                {
+                    self.check_left_behind(&changed.data, &decision.after, decision)?;
                 }
                 self.judge_volume_order(cx, order, decision)?;
                 if decision.answer.is_ok() {
@@ -69,8 +129,8 @@ impl SiteOperator {
         decision: &Decision,
     ) -> Verdict {
         let expected = decision.before.expect(file);
-        let data = match (&decision.preview, expected.problem) {
-            (Some(Ok(Reply::Changed(changed))), None) => &changed.data,
+        let preview = match (&decision.preview, expected.problem) {
+            (Some(Ok(Reply::Changed(changed))), None) => changed,
             (Some(Err(_)), Some(_)) if decision.answer.is_err() => {
                 cx.probe("site.invalid-file-refused");
                 return Ok(());
@@ -79,7 +139,9 @@ impl SiteOperator {
             _ if expected.may_be_invalid => return Ok(()),
             (preview, None) => return Err((REFUSALS, format!("a valid file gets {preview:?}"))),
         };
-        self.check_left_behind(data, &expected, decision)?;
+        let data = &preview.data;
+        self.check_left_behind(data, file, decision)?;
+        check_remedy(preview, decision)?;
         self.check_empty(data, &expected, decision)?;
         let mut left = data.left_behind.iter();
         let leaves_named = left.any(|one| one.owner.is_named_volume());
@@ -120,9 +182,10 @@ impl SiteOperator {
     fn check_left_behind(
         &self,
         data: &DataChanges,
-        expected: &Expectation,
+        file: &SiteFile,
         decision: &Decision,
     ) -> Verdict {
+        let expected = decision.before.expect(file);
         let named = BTreeSet::from_iter(data.left_behind.iter().map(|one| owner_of(&one.owner)));
         let is_possible =
             |owner| expected.left.contains(owner) || expected.unmounted.contains(owner);
@@ -130,9 +193,6 @@ impl SiteOperator {
             let found = format!("{:?} are left behind, not {named:?}", expected.left);
             return Err((PREVIEWS, found));
         }
-        let Order::Site(SiteOrder::Deploy { file, .. }) = &*decision.order else {
-            return Ok(());
-        };
         for left in &data.left_behind {
             let fate = match owner_of(&left.owner) {
                 Owner::Volume(name) if file.volumes.contains_key(&name) => DataFate::StaysDefined,
@@ -328,7 +388,8 @@ impl SiteOperator {
                 work.on_changed(&set);
             }
             let is_conversion = matches!(one.order.work, Work::Convert { .. });
-            let is_affected = !one.volumes.scope.is_disjoint(&set);
+            let is_affected = !one.volumes.scope.is_disjoint(&set)
+                || one.volumes.stopped_apps.contains(owner.name());
             if (is_affected && (is_conversion || !is_minor)) || (is_conversion && has_limit) {
                 one.spoil();
             }
@@ -359,7 +420,7 @@ impl SiteOperator {
             let continues = leader.procedure(now, &one.id).is_some_and(|view| {
                 view.view.procedure.is_running() && view.view.procedure.phase != Phase::Undoing
             });
-            if is_removed || is_replaced {
+            if is_removed || is_replaced || (!one.is_void && is_obstacle(one, decision)) {
                 cx.probe("site.operation-outdated");
                 if continues {
                     let found = format!("{} continues, but {} has changed", one.id, id_of(subject));

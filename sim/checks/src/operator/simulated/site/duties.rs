@@ -8,11 +8,12 @@ use super::has_volume;
 use super::host_work::is_movable;
 use super::tasks::Running;
 use super::tracked::Harm;
-use super::view::{BACKUP_EVERY, owner_of, owner_of_key};
+use super::view::{BACKUP_EVERY, owner_of, owner_of_key, short_name, spec_of};
 use super::{Context, LOOK_EVERY, SiteOperator};
-use crate::operator::model::{CopyRow, CopyState, Owner, SiteView, Storage, Verdict};
+use crate::operator::model::{CopyRow, CopyState, Owner, SiteView, Storage, Verdict, Work};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tepui_core::ids::AgentId;
 use tepui_core::procedure::Phase;
 use tepui_core::resources::Scalar;
 use tepui_services::{AgentCall, AgentRequest, PathId, Retention, Services, VolumeState};
@@ -49,6 +50,14 @@ pub(super) enum Duty {
     Settle {
         operation: String,
     },
+    /// The operation about volumes has lost a host, and must end.
+    GiveUp {
+        operation: String,
+    },
+    /// The app must say that it waits for the lost host of its volume.
+    Warn {
+        app: String,
+    },
     /// No operation moves the task any more.
     Stay {
         task: String,
@@ -65,7 +74,9 @@ impl Duty {
             Duty::Delete { .. } => ("site.nothing-is-left-over", 12),
             Duty::List { .. } => ("site.volumes-with-data-are-listed", 5),
             Duty::Settle { .. } => ("operations.a-failure-changes-nothing", 45),
-            Duty::Stay { .. } => ("operations.a-failure-changes-nothing", 3),
+            Duty::Stay { .. } => ("operations.a-failure-changes-nothing", 0),
+            Duty::GiveUp { .. } => ("operations.a-failure-changes-nothing", 12),
+            Duty::Warn { .. } => ("site.apps-run", 10),
         }
     }
 }
@@ -234,9 +245,10 @@ impl SiteOperator {
     fn duties_of_apps(&self, cx: &Context<'_>, leader: &Services, site: &SiteView) -> Vec<Duty> {
         let now = cx.now();
         let mut due = Vec::new();
+        let views = leader.apps(&PathId::root());
         // A task on an absent host can delay a deployment, and so all of its apps.
         let are_all_steady = self.weather.are_all_steady(now)
-            && (leader.apps(&PathId::root()).iter()).all(|view| {
+            && views.iter().all(|view| {
                 view.tasks
                     .values()
                     .all(|task| task.unreachable_since.is_none())
@@ -252,7 +264,9 @@ impl SiteOperator {
             let own = self
                 .processes
                 .values()
-                .filter(|one| one.app.as_ref() == Some(name));
+                .filter(|one| one.app.as_ref() == Some(name))
+                // A process on a host that is cut off runs until that host returns.
+                .filter(|one| self.weather.is_steady(&one.host, now));
             let counts = [
                 own.clone().filter(|one| one.serves(now)).count(),
                 own.count(),
@@ -264,20 +278,50 @@ impl SiteOperator {
                 // An earlier writer may belong to an app that is being deployed.
                 Storage::Own | Storage::Mounts(_) => can_deploy || site.deployments.is_empty(),
             };
-            if !is_done && is_possible && self.can_run(cx, name, site) {
+            let mut tasks = views.iter().flat_map(|view| view.tasks.values());
+            // A task with other volumes is not given up for the current ones.
+            let awaits_host = tasks.any(|task| {
+                task.unreachable_since.is_some()
+                    && short_name(task.app_id().as_str()) == *name
+                    && spec_of(&task.definition.app).storage != app.storage
+            });
+            if !is_done && is_possible && !awaits_host && self.can_run(cx, name, site) {
                 due.push(Duty::Run { app: name.clone() });
             }
         }
+        due
+    }
+
+    fn duties_of_tasks(&self, cx: &Context<'_>, leader: &Services, site: &SiteView) -> Vec<Duty> {
+        let now = cx.now();
         let has_maintenance = self.weather.hosts.values().any(|one| one.has_maintenance);
-        if !has_maintenance && self.running().all(|one| one.host_work.is_none()) {
-            for view in leader.apps(&PathId::root()) {
-                for task in view
-                    .tasks
-                    .values()
-                    .filter(|one| one.is_evacuating && one.kill.is_none())
+        let is_directed = |id: &AgentId| {
+            let unfinished = self.operations.values().filter(|one| one.is_unfinished());
+            let mut all = unfinished.filter_map(|one| one.host_work.as_ref());
+            has_maintenance || all.any(|work| work.order.agents().contains(id))
+        };
+        let mut due = Vec::new();
+        for view in leader.apps(&PathId::root()) {
+            let app = &view.definition.app;
+            for task in view.tasks.values().filter(|one| one.kill.is_none()) {
+                let host = &task.agent.hostname;
+                if task.is_evacuating
+                    && !is_directed(&task.agent.id)
+                    && self.weather.is_steady(host, now)
                 {
                     let task = task.id.to_string();
                     due.push(Duty::Stay { task });
+                }
+                let volumes = app.mounts().iter().map(|one| short_name(&one.volume));
+                let mut homes = volumes.filter_map(|name| site.home(&Owner::Volume(name)));
+                if task.unreachable_since.is_some()
+                    && self.weather.is_lost(host, now)
+                    && site.deployments.is_empty()
+                    && homes.any(|home| home.agent_id == task.agent.id.as_str())
+                    && (leader.data_warnings().iter()).all(|one| one.app != app.id)
+                {
+                    let app = app.id.to_string();
+                    due.push(Duty::Warn { app });
                 }
             }
         }
@@ -399,7 +443,18 @@ impl SiteOperator {
         }
         for (id, one) in &self.operations {
             let Some(host) = &one.target else { continue };
-            if one.harm == Harm::Nothing && one.ended_at.is_some() {
+            let is_restore = matches!(one.order.work, Work::Restore { .. });
+            let mut needed = one.source.iter().filter(|_| !is_restore).chain([host]);
+            if one.volumes.plan.is_some()
+                && one.is_running()
+                && !one.is_void
+                && !matches!(one.phase, Some(Phase::Starting | Phase::Undoing))
+                && needed.any(|own| self.weather.is_lost(own, now))
+            {
+                let operation = id.clone();
+                due.push(Duty::GiveUp { operation });
+            }
+            if one.harm == Harm::Nothing && one.ended_at.is_some() && !one.is_void {
                 let left = one
                     .volumes
                     .pairs
@@ -438,6 +493,7 @@ impl SiteOperator {
             return Ok(());
         }
         let mut due = self.duties_of_apps(cx, leader, site);
+        due.extend(self.duties_of_tasks(cx, leader, site));
         due.extend(self.duties_of_volumes(cx, site));
         due.extend(self.duties_of_disks(cx, leader, site));
         let mut waits = BTreeMap::new();

@@ -10,10 +10,12 @@ use tepui_core::ids::AgentId;
 use tepui_core::master::MasterNode;
 use tepui_core::message::hosts::{HostOrder, RemovalOrder, RemovedHost};
 use tepui_core::model::DrainState;
-use tepui_core::procedure::{End, Kind, Outcome, Phase};
+use tepui_core::procedure::{End, Kind, Outcome, Phase, Procedure};
 use tepui_core::registry::SchedulerRecord;
 
 const RESULTS: &str = "operations.results-are-true";
+/// How long a drain waits for a scheduler's first answer.
+const ANSWER_WAIT: Duration = Duration::from_secs(10);
 
 fn drain_state(master: &MasterNode, id: &AgentId) -> Option<DrainState> {
     Some(master.registry().operator().marks.get(id)?.drain?.state)
@@ -31,15 +33,22 @@ impl SiteOperator {
         let Some(master) = cx.leading_master() else {
             return Ok(());
         };
+        self.audit_marks(master, now)?;
         let is_calm = self.weather.is_calm(now);
         let marks = &master.registry().operator().marks;
         for one in self.operations.values_mut().filter(|one| one.is_running()) {
             let Some(work) = &mut one.host_work else {
                 continue;
             };
-            let mut agents = work.drain().into_iter().flat_map(|drain| &drain.agents);
-            let is_in_use = agents.any(|id| is_known(master, id) && !marks.contains_key(id));
-            let is_in_time = matches!(one.phase, Some(Phase::Replacing | Phase::Stopping));
+            let agents = work.drain().map_or(&[][..], |drain| &drain.agents);
+            let is_in_use =
+                (agents.iter()).any(|id| is_known(master, id) && !marks.contains_key(id));
+            work.has_drained |= agents.iter().any(|id| drain_state(master, id).is_some());
+            let is_in_time = match one.phase {
+                Some(Phase::Replacing) => true,
+                Some(Phase::Stopping) => !work.has_drained,
+                _ => false,
+            };
             match work.marked_at {
                 None if !is_in_use && work.were_marked.is_empty() => work.marked_at = Some(now),
                 Some(at) if is_in_use && is_in_time && is_calm => {
@@ -63,6 +72,17 @@ impl SiteOperator {
                 .get_mut(id)
                 .expect("the operator has sent it");
             let progress = one.update(procedure, true, now)?;
+            read_notes(one, procedure, now)?;
+            let may_cancel = match procedure.phase {
+                _ if !procedure.is_running() => Some(false),
+                Phase::Replacing => Some(true),
+                Phase::Draining => Some(procedure.kind != Kind::Drain),
+                Phase::RemovingMaster | Phase::Revoking => Some(false),
+                _ => None,
+            };
+            if may_cancel.is_some_and(|expected| expected != view.can_cancel) {
+                return Err((CANCELS, format!("{view:?} is wrong about a cancellation")));
+            }
             if progress.is_new_phase && procedure.is_running() {
                 self.check_host_phase(master, &self.operations[id])?;
                 self.aim(cx, id, procedure.phase);
@@ -96,9 +116,11 @@ impl SiteOperator {
         }
         if let HostOrder::Remove(removal) = &work.order
             && matches!(one.phase, Some(Phase::RemovingMaster | Phase::Revoking))
-            && (removal.leaves_volumes || one.harm != Harm::Other)
         {
-            let mut agents = drain.agents.iter();
+            let is_strict = one.harm != Harm::Other
+                || (removal.leaves_volumes && work.marked_at != Some(Duration::MAX));
+            let agents = drain.agents.iter();
+            let mut agents = agents.filter(|id| is_strict || self.is_left_to(one, id));
             if let Some(id) =
                 agents.find(|id| drain_state(master, id) == Some(DrainState::Draining))
             {
@@ -144,6 +166,7 @@ impl SiteOperator {
         let problem = match end.outcome {
             Outcome::Succeeded if work.is_overruled => Some("an agent was reactivated".into()),
             Outcome::Succeeded => self.missing_effect(master, one, work),
+            Outcome::Cancelled if one.harm == Harm::Other => self.wrong_cancellation(one, work),
             _ if one.harm == Harm::Other => None,
             outcome => unwanted_effect(master, one, work, outcome),
         };
@@ -151,6 +174,24 @@ impl SiteOperator {
             Some(why) => Err((RESULTS, format!("{} ends with {end:?}, but {why}", one.id))),
             None => Ok(()),
         }
+    }
+
+    /// Describes what is wrong with a cancellation, whatever the faults.
+    fn wrong_cancellation(&self, one: &Tracked, work: &HostWork) -> Option<String> {
+        let agents = work.drain().map_or(&[][..], |drain| &drain.agents);
+        if !agents.iter().all(|id| self.is_left_to(one, id)) {
+            return None;
+        }
+        if one.cancellation.is_none() {
+            return Some(String::from("nobody has cancelled it"));
+        }
+        let stays = agents.iter().find(|id| {
+            let history = &self.marks[*id];
+            history.marked_by.as_ref() == Some(&one.id)
+                && !history.is_drained()
+                && !work.were_marked.contains(*id)
+        })?;
+        (one.phase == Some(Phase::Undoing)).then(|| format!("{stays} stays deactivated"))
     }
 
     /// Describes what an operation that has succeeded has not done.
@@ -168,7 +209,11 @@ impl SiteOperator {
                 let goal = &work.goal;
                 (goal.as_ref() != Some(&places)).then(|| format!("{places:?} is not {goal:?}"))
             }
-            HostOrder::Rebalance(_) => None,
+            HostOrder::Rebalance(_) => {
+                let target = one.target.as_ref()?;
+                (work.full_apps.len() == 2 && !work.arrivals.contains(target))
+                    .then(|| format!("no task has started on {target}"))
+            }
             HostOrder::Drain(drain) => drain.agents.iter().find_map(|id| {
                 let begun = registry
                     .operator()
@@ -182,7 +227,9 @@ impl SiteOperator {
                 }
                 let is_as_ordered =
                     is_drained && begun.is_some_and(|one| one.config == drain.config);
-                (is_exact && !is_as_ordered).then(|| format!("{id} has the drain {begun:?}"))
+                let is_missing = begun.is_none() && self.is_left_to(one, id);
+                (is_missing || (is_exact && !is_as_ordered))
+                    .then(|| format!("{id} has the drain {begun:?}"))
             }),
             HostOrder::Remove(removal) => {
                 let RemovedHost::Joined(host) = removal.host else {
@@ -200,6 +247,24 @@ impl SiteOperator {
             }
         }
     }
+}
+
+/// Checks that the operation gives a scheduler the time for a change of its leader.
+fn read_notes(one: &mut Tracked, procedure: &Procedure, now: Duration) -> Verdict {
+    let has = |text: &str| procedure.notes.iter().any(|note| note.text.contains(text));
+    let least = ANSWER_WAIT.min(one.timeout / 2);
+    if has("does not answer") && one.age(now) < least.mul_f64(0.98) {
+        let found = format!(
+            "{} gives up on its scheduler after {:?}",
+            one.id,
+            one.age(now)
+        );
+        return Err(("operations.drains-lose-no-request", found));
+    }
+    if let Some(work) = &mut one.host_work {
+        work.has_warned |= has("requests to them can fail");
+    }
+    Ok(())
 }
 
 /// Checks that a host loses its master first, then its identity, and then its agents.

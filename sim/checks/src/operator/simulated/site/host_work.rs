@@ -26,6 +26,8 @@ const MOVE_TAKES: Duration = Duration::from_secs(9);
 const NO_CAPACITY_WAIT: Duration = Duration::from_secs(10);
 /// The time within which the master learns of a change in the scheduler's operations.
 const REPORT_TAKES: Duration = Duration::from_millis(1500);
+/// The time in which a restarted master catches up.
+const MASTER_RETURNS_IN: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(super) struct HostWork {
@@ -39,6 +41,8 @@ pub(super) struct HostWork {
     pub goal: Option<BTreeMap<(String, String), u32>>,
     /// How many tasks of the moved apps have started since.
     pub started: usize,
+    /// The hosts on which they have started, whatever the faults.
+    pub arrivals: BTreeSet<String>,
     /// The master that a removal takes away.
     pub master: Option<MasterId>,
     pub were_marked: BTreeSet<AgentId>,
@@ -47,6 +51,10 @@ pub(super) struct HostWork {
     /// Whether an operator has reactivated one of its agents in time to end it.
     pub is_overruled: bool,
     pub is_cancel_accepted: bool,
+    /// Whether the master's drain of one of its agents has begun.
+    pub has_drained: bool,
+    /// Whether a note has said that requests can fail.
+    pub has_warned: bool,
 }
 
 impl HostWork {
@@ -294,11 +302,14 @@ impl SiteOperator {
             is_feasible: one.trouble == Trouble::None,
             goal: self.goal_of(&one.order.work),
             started: 0,
+            arrivals: BTreeSet::new(),
             master: None,
             were_marked: were_marked.cloned().collect(),
             marked_at: None,
             is_overruled: false,
             is_cancel_accepted: false,
+            has_drained: false,
+            has_warned: false,
             order,
         };
         if let HostOrder::Remove(removal) = &work.order
@@ -349,10 +360,14 @@ impl SiteOperator {
             true => weather.is_steady(name, now),
             false => weather.is_steady(name, now) || weather.is_lost(name, now),
         };
-        if !weather.hosts.keys().all(is_certain) || !weather.asked.is_empty() {
+        let absent_master = weather.absent_master.as_ref();
+        let lacks_master = work.master.is_some()
+            && absent_master.is_some_and(|(_, time)| now < time.end + MASTER_RETURNS_IN);
+        if !weather.hosts.keys().all(is_certain) || !weather.asked.is_empty() || lacks_master {
             one.spoil();
         }
         self.mark_rivals(&mut one, &work, now);
+        self.plot_against(cx, &mut one);
         let request = MasterRequest::StartProcedure {
             start: one.start(),
             order: Box::new(work.order.clone()),
@@ -422,6 +437,9 @@ impl SiteOperator {
                 let asked = &mut self.weather.asked;
                 if let Some(index) = asked.iter().position(|id| id == agent_id) {
                     asked.remove(index);
+                }
+                if let Some(history) = self.marks.get_mut(agent_id) {
+                    history.is_answered = true;
                 }
                 if let Some(host) = self.weather.host_of(agent_id.as_str()) {
                     self.disturb_host(&host, cx.now());
@@ -496,8 +514,30 @@ impl SiteOperator {
                 .iter()
                 .all(|host| self.weather.is_steady(host, now))
             || (one.lost_hosts.iter()).any(|host| self.weather.hosts[host].has_maintenance);
+        let absent_master = self.weather.absent_master.as_ref();
+        is_possible |= work.master.is_some()
+            && absent_master.is_some_and(|(_, time)| now < time.end + MASTER_RETURNS_IN);
         if work.master.is_some() && master.log().membership().count() == 1 {
             required = Some(String::from("its host has the only master"));
+        }
+        if let Some(((absent, time), own)) = self.weather.absent_master.as_ref().zip(work.master)
+            && time.contains(&now)
+            && *absent != own
+            && master.log().membership().contains(*absent)
+        {
+            required = Some(format!("the masters need {own} while {absent} is down"));
+        }
+        let machines = &master.registry().operator().machines;
+        let mut drained = work.drain().into_iter().flat_map(|drain| &drain.agents);
+        if drained.any(|id| {
+            let admission = master.registry().admitted().get(id);
+            admission.is_some_and(|own| {
+                let host = &own.info.hostname;
+                machines.keys().any(|one| one.hostname == *host)
+                    && self.weather.hosts[host].has_maintenance
+            })
+        }) {
+            required = Some(String::from("its host has planned maintenance"));
         }
         if matches!(&work.order, HostOrder::Rebalance(plan) if plan.moves.is_empty()) {
             required = Some(String::from("it has no move"));
@@ -527,17 +567,8 @@ impl SiteOperator {
 
     /// Whether an operation about volumes reads or writes data on an agent that `work` empties.
     pub(super) fn uses_agent_of(other: &Tracked, work: &HostWork) -> bool {
-        let Some(plan) = other.volumes.plan.as_ref().filter(|_| !other.is_void) else {
-            return false;
-        };
-        let is_restore = matches!(other.order.work, Work::Restore { .. });
-        let mut agents = vec![&plan.target];
-        for copy in &plan.copies {
-            agents.extend(copy.backup.iter().map(|backup| &backup.agent.id));
-            let sources = copy.replaced.iter().filter(|_| !is_restore);
-            agents.extend(sources.map(|source| &source.agent.id));
-        }
-        agents.iter().any(|id| work.empties(id.as_str()))
+        let agents = other.agents_with_data();
+        !other.is_void && agents.iter().any(|id| work.empties(id.as_str()))
     }
 
     fn judge_host_cancel(

@@ -13,6 +13,7 @@ use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::master::MasterNode;
 use tepui_core::message::directives::Directives;
 use tepui_core::model::{ClaimStatus, VolumeDirectory};
+use tepui_core::registry::Registry;
 use tepui_core::resources::Scalar;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::Event;
@@ -132,6 +133,8 @@ pub(crate) struct MountingJobs {
     faults: u64,
     /// The last time at which there was a fault, or an agent was not in service.
     troubled_at: Duration,
+    /// The same without deactivated agents, which delay only the work on their volumes.
+    shaken_at: Duration,
 }
 
 fn volume_names(job: &Job) -> impl Iterator<Item = &String> {
@@ -221,11 +224,13 @@ impl MountingJobs {
             self.directory = next;
         }
         let has_fault = std::mem::replace(&mut self.faults, cx.faults()) != cx.faults();
+        let operator = registry.map(Registry::operator);
         let is_whole = cx.usable_agents().len() == cx.agents().count()
-            && registry.is_some_and(|one| {
-                one.operator().marks.is_empty() && one.operator().machines.is_empty()
-            });
+            && operator.is_some_and(|one| one.machines.is_empty());
         if has_fault || !is_whole || !cx.is_subscribed() {
+            self.shaken_at = now;
+        }
+        if self.shaken_at == now || operator.is_some_and(|one| !one.marks.is_empty()) {
             self.troubled_at = now;
         }
     }
@@ -240,16 +245,20 @@ impl MountingJobs {
     fn check_waits(&mut self, cx: &mut Context<'_>) -> Verdict {
         let now = cx.now();
         let usable = cx.usable_agents();
+        let operator = cx.leading_master().map(|one| one.registry().operator());
+        let is_in_service = |id: &AgentId| {
+            usable.contains_key(id) && operator.is_some_and(|one| !one.marks.contains_key(id))
+        };
         let mut stuck = Vec::new();
         for (name, work) in &mut self.open {
             let rows = volume_names(&work.job).map(|name| self.directory.find(name));
             let agents: Option<BTreeSet<_>> = rows
                 .map(|row| Some(&row.filter(|row| row.is_open)?.agent_id))
                 .collect();
-            let is_possible = agents
-                .is_some_and(|ids| ids.len() == 1 && ids.iter().all(|id| usable.contains_key(*id)));
+            let is_possible =
+                agents.is_some_and(|ids| ids.len() == 1 && ids.into_iter().all(is_in_service));
             let changes = volume_names(&work.job).filter_map(|name| self.changed_at.get(name));
-            let since = changes.fold(self.troubled_at, |last, at| last.max(*at));
+            let since = changes.fold(self.shaken_at, |last, at| last.max(*at));
             if !is_possible || !work.is_accepted {
                 work.possible_since = now;
             }
@@ -303,6 +312,7 @@ impl Users for MountingJobs {
             changed_at: BTreeMap::new(),
             faults: 0,
             troubled_at: Duration::ZERO,
+            shaken_at: Duration::ZERO,
         }
     }
 
@@ -324,6 +334,13 @@ impl Users for MountingJobs {
         self.observe(cx);
         if let Err((invariant, found)) = self.check_waits(cx) {
             cx.violate(invariant, found);
+        }
+        let mut all = self.open.values();
+        if all.any(|one| one.is_accepted && !one.has_started) && self.rng.chance(1, 60) {
+            // The next leader must find the waiting work, and its volumes.
+            self.shaken_at = cx.now();
+            self.troubled_at = cx.now();
+            return cx.abdicate();
         }
         if self.open.len() < OPEN_MAX && cx.is_subscribed() && self.rng.chance(self.rate, 8) {
             self.send_work(cx);

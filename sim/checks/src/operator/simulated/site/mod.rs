@@ -8,39 +8,45 @@
 //! | [`rows`], [`tasks`], [`agents`] | what really is on the hosts |
 //! | [`weather`] | where there has been no fault, so that work must succeed |
 //! | [`changes`], [`starts`] | whether orders are rightly accepted or refused |
-//! | [`tracked`], [`volume_work`], [`host_work`], [`host_results`] | operations and their results |
+//! | [`tracked`] | what holds for all operations |
+//! | [`volume_work`], [`swaps`], [`what_if`] | operations about volumes |
+//! | [`host_work`], [`host_tasks`], [`host_results`], [`marks`] | operations about hosts |
 //! | [`duties`] | what must happen in time |
+//! | [`ending`] | the repair of the hosts and the removal of the site, once all faults are healed |
 //! | [`jobs`] | the users of a job scheduler beside it |
 
 mod agents;
 mod aim;
 mod changes;
 mod duties;
+mod ending;
 mod host_results;
+mod host_tasks;
 mod host_work;
 mod jobs;
+mod marks;
 mod orders;
 mod rows;
 mod starts;
+mod swaps;
 mod tasks;
 mod tracked;
 mod view;
 mod volume_work;
 mod watched;
 mod weather;
+mod what_if;
 
 pub(crate) use jobs::MountingJobs;
 
 use super::observe::volume_id;
-use crate::operator::model::{
-    APPS_ROLE, CopyState, HostRow, Operator, Order, Overview, Owner, SiteOrder, Verdict,
-};
+use crate::operator::model::{APPS_ROLE, HostRow, Operator, Order, Overview, Owner, Verdict};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::access::HostId;
-use tepui_core::ids::{MasterId, TaskId};
+use tepui_core::ids::{AgentId, MasterId, TaskId};
 use tepui_core::model::FrameworkInfo;
 use tepui_core::procedure::Phase;
 use tepui_core::resources::Role;
@@ -100,6 +106,9 @@ enum Wake {
     /// The end of the call to an agent with this term and id.
     Call(u64, u64),
     Blow(String, Phase),
+    /// The leading master fails, if this operation still runs.
+    Failover(String),
+    Give(Box<Order>),
     /// A client repeats a start whose outcome is unknown.
     Repeat(Box<Call>),
 }
@@ -130,6 +139,7 @@ pub(crate) struct SiteOperator {
     listing_checked: (Option<u64>, u64),
     host_records_written: u64,
     weather: weather::Weather,
+    marks: BTreeMap<AgentId, marks::History>,
     last_identity: u64,
     replaced_disks: Vec<String>,
     rows: rows::Rows,
@@ -206,12 +216,16 @@ impl SiteOperator {
         self.wake_after(cx, self.every, Wake::Order);
     }
 
+    fn observe_hosts(&mut self, cx: &Context<'_>) {
+        for host in self.weather.observe(cx) {
+            self.disturb_host(&host, cx.now());
+        }
+    }
+
     fn look(&mut self, cx: &mut Context<'_>) -> Verdict {
         let now = cx.now();
         self.wake_after(cx, LOOK_EVERY, Wake::Look);
-        for host in self.weather.observe(cx) {
-            self.disturb_host(&host, now);
-        }
+        self.observe_hosts(cx);
         self.follow_directory(cx)?;
         let has_host_work = self.running().any(|one| one.host_work.is_some());
         self.follow_host_work(cx, has_host_work)?;
@@ -238,6 +252,7 @@ impl SiteOperator {
             let version = (cx.term(), watched.writes);
             if std::mem::replace(&mut self.listing_checked, version) != version {
                 self.check_listing(leader, site)?;
+                self.directory.check(site)?;
             }
         }
         self.check_duties(cx, leader, site)
@@ -296,74 +311,9 @@ impl SiteOperator {
             Stage::Removing(since) => orders = self.remove_all(cx, since, &overview),
         }
         for order in orders {
-            self.give(cx, order);
+            self.give_with_plot(cx, order);
         }
         Ok(())
-    }
-
-    fn repair(&mut self, cx: &Context<'_>, since: Duration, overview: &Overview) -> Vec<Order> {
-        let now = cx.now();
-        let mut orders = Vec::from_iter(self.operator.undo(overview));
-        for id in &overview.operations {
-            let one = &self.operations[id];
-            if !one.is_running()
-                && !self
-                    .duties
-                    .keys()
-                    .any(|duty| matches!(duty, duties::Duty::Settle { .. }))
-            {
-                orders.push(Order::GiveUp(id.clone()));
-            }
-        }
-        let is_busy = !orders.is_empty() || !overview.operations.is_empty();
-        // A backup is due in each period.
-        let mut duties = self.duties.keys();
-        let has_duties = duties.any(|duty| !matches!(duty, duties::Duty::BackUp { .. }));
-        if is_busy || !self.weather.are_all_steady(now + Duration::from_secs(2)) {
-            self.stage = Stage::Repairing(now);
-        } else if since + QUIET_FOR < now && !has_duties {
-            self.stage = Stage::Removing(now);
-        }
-        orders
-    }
-
-    fn remove_all(
-        &mut self,
-        cx: &mut Context<'_>,
-        since: Duration,
-        overview: &Overview,
-    ) -> Vec<Order> {
-        let site = &overview.site;
-        if since + Duration::from_secs(20) < cx.now() {
-            // A new leader searches the agents at once, and not only after ten minutes.
-            self.stage = Stage::Removing(cx.now());
-            self.weather.lose_leader(cx.now());
-            cx.abdicate();
-        }
-        if !site.file.apps.is_empty() || !site.file.volumes.is_empty() {
-            return vec![Order::Site(SiteOrder::Destroy)];
-        }
-        let mut orders = Vec::from_iter(self.operator.undo(overview));
-        let backups = site
-            .backups
-            .iter()
-            .map(|(id, _)| SiteOrder::WipeBackup(id.clone()));
-        let copies = site
-            .copies
-            .iter()
-            .filter(|one| one.state != CopyState::Current);
-        let wipes = copies.map(|copy| SiteOrder::Wipe(copy.key.clone()));
-        orders.extend(backups.chain(wipes).map(Order::Site));
-        orders
-    }
-
-    /// Whether a rescue has lost the record of a volume from before a teardown. It then looks like
-    /// another scheduler's.
-    fn is_orphan(&self, cx: &Context<'_>, key: &str) -> bool {
-        let site = cx.leader().and_then(Watched::listing);
-        self.was_torn_down
-            && self.rescued_at.is_some()
-            && site.is_some_and(|site| site.copy(key).is_none())
     }
 
     /// Judges the leader's new decisions, and reads its records if they have changed.
@@ -417,6 +367,7 @@ impl Users for SiteOperator {
             listing_checked: (None, 0),
             host_records_written: 0,
             weather: weather::Weather::default(),
+            marks: BTreeMap::new(),
             last_identity: 0,
             replaced_disks: Vec::new(),
             rows: rows::Rows::default(),
@@ -469,6 +420,9 @@ impl Users for SiteOperator {
             Some(Wake::Order) => verdict = self.give_next(cx),
             Some(Wake::Call(term, id)) => self.complete_call(cx, term, id),
             Some(Wake::Blow(id, phase)) => self.strike(cx, &id, phase),
+            Some(Wake::Failover(id)) => self.fail_over_during(cx, &id),
+            Some(Wake::Give(order)) if self.stage == Stage::Random => self.give(cx, *order),
+            Some(Wake::Give(_)) => {}
             Some(Wake::Repeat(call)) => self.send_call(cx, *call),
         }
         enforce(cx, verdict);
@@ -547,6 +501,9 @@ impl Users for SiteOperator {
         self.notice_faults(cx);
         let verdict = self.follow_leader(cx);
         enforce(cx, verdict);
+        if let Some(leader) = cx.leader() {
+            enforce(cx, leader.inner.backup_verdict.clone());
+        }
     }
 
     fn on_process_start(&mut self, cx: &mut Context<'_>, process: &Process) {
@@ -588,29 +545,7 @@ impl Users for SiteOperator {
     }
 
     fn missing(&self, cx: &Context<'_>) -> Option<String> {
-        if !matches!(self.stage, Stage::Removing(_)) {
-            let running = Vec::from_iter(self.running().map(|one| (&one.id, one.phase)));
-            let hosts = self.weather.hosts.keys();
-            let hosts = Vec::from_iter(hosts.filter(|one| !self.weather.is_steady(one, cx.now())));
-            let duties = &self.duties;
-            return Some(format!(
-                "the operator waits for {running:?}, {duties:?} and the hosts {hosts:?}"
-            ));
-        }
-        if let Some(task_id) = cx.processes().keys().next() {
-            return Some(format!("{task_id} outlives its app"));
-        }
-        for name in self.weather.hosts.keys() {
-            let Some(reserved) = cx.reserved_on(name) else {
-                return Some(format!("{name} does not run"));
-            };
-            let mut keys = reserved.iter().filter_map(volume_id);
-            if let Some(key) = keys.find(|key| !self.is_orphan(cx, key)) {
-                return Some(format!("{name} still reserves for {key}"));
-            }
-        }
-        let (id, file) = self.agents.files.first_key_value()?;
-        Some(format!("{} still has the backup {id}", file.host))
+        self.unfinished_work(cx)
     }
 }
 

@@ -7,10 +7,12 @@ use super::view::{group_of, id_of, site_id};
 use super::watched::Call;
 use super::{Context, SiteOperator, Stage, services};
 use crate::operator::model::{
-    DataSource, LONG_TIMEOUT, OperationOrder, Order, Owner, SiteFile, SiteOrder, VOLUME_NAMES, Work,
+    DataSource, LONG_TIMEOUT, MEDIUM_TIMEOUTS, OperationOrder, Order, Owner, SiteFile, SiteOrder,
+    VOLUME_NAMES, Work,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 use tepui_core::access::{self, Bytes, HostId, Rights};
 use tepui_core::ids::{AgentId, MasterId, TaskId};
 use tepui_core::message::operator::Request as MasterRequest;
@@ -25,6 +27,8 @@ use tepui_sim::replicated::Intervention;
 use tepui_workload::Agent;
 
 pub(super) const AUTHOR: &str = "ann";
+/// Shorter than [`LONG_TIMEOUT`], so that the deadline does not hide a lost limit of a wait.
+const LONG_WAIT: Duration = Duration::from_secs(70);
 
 fn forced(change: Change) -> Request {
     Request::Change {
@@ -239,6 +243,7 @@ impl SiteOperator {
         if *one.cancellation.get_or_insert(reactivate) != reactivate && one.host_work.is_some() {
             one.spoil();
         }
+        one.may_reactivate |= reactivate;
         let id = one.id.clone();
         if one.host_work.is_some() {
             let request = MasterRequest::CancelProcedure { id, reactivate };
@@ -251,19 +256,21 @@ impl SiteOperator {
         self.send(cx, order.clone(), Request::Procedures(request));
     }
 
-    fn draw_trouble(&mut self, work: &Work) -> Trouble {
-        let possible: &[Trouble] = match work {
+    fn draw_trouble(&mut self, order: &OperationOrder) -> Trouble {
+        let possible: &[Trouble] = match order.work {
             Work::Move { .. } => &[
                 Trouble::NoPath,
                 Trouble::Unreadable,
                 Trouble::Truncated,
                 Trouble::Cramped,
+                Trouble::Busy,
             ],
             Work::Restore { .. } => &[
                 Trouble::Truncated,
                 Trouble::EmptyUpload,
                 Trouble::SlowUpload,
                 Trouble::Cramped,
+                Trouble::Busy,
             ],
             Work::Convert { .. } => &[
                 Trouble::Unreadable,
@@ -276,7 +283,13 @@ impl SiteOperator {
                 &[Trouble::Crashes]
             }
         };
-        match self.stage == Stage::Random && self.rng.chance(1, 5) {
+        // Only an operation that waits can reach such a deadline.
+        let of_five = if MEDIUM_TIMEOUTS.contains(&order.timeout) {
+            3
+        } else {
+            1
+        };
+        match self.stage == Stage::Random && self.rng.chance(of_five, 5) {
             true => possible[self.rng.below(possible.len() as u64) as usize],
             false => Trouble::None,
         }
@@ -289,7 +302,8 @@ impl SiteOperator {
             }
             return;
         }
-        let trouble = self.draw_trouble(&order.work);
+        self.observe_hosts(cx);
+        let trouble = self.draw_trouble(order);
         let mut one = Tracked::new(order, trouble, cx.now());
         if !self.weather.is_calm(cx.now()) {
             one.spoil();
@@ -298,9 +312,9 @@ impl SiteOperator {
             return self.start_host_work(cx, one);
         }
         // A short limit is either the deadline, or that of each wait.
-        one.volumes.wait = LONG_TIMEOUT;
-        if self.rng.chance(1, 2) {
-            std::mem::swap(&mut one.volumes.wait, &mut one.timeout);
+        one.volumes.wait = LONG_WAIT;
+        if self.rng.chance(1, 2) && !one.has_long_timeout() {
+            one.volumes.wait = std::mem::replace(&mut one.timeout, LONG_TIMEOUT);
         }
         one.volumes.keeps_set_id = self.rng.chance(1, 2);
         if let Some(request) = self.volume_start(cx, &one, &order.work) {
@@ -377,7 +391,7 @@ impl SiteOperator {
             }
             Work::Drain { .. } | Work::Rebalance { .. } | Work::RemoveHost { .. } => return None,
         };
-        let mut agents = self.agent_reports(cx, one.trouble == Trouble::Cramped)?;
+        let mut agents = self.agent_reports(cx, one)?;
         if !work.chooses_agent() {
             // The real driver describes only these agents.
             let wanted = services(cx)?.agents_to_plan(&work);
@@ -398,10 +412,17 @@ impl SiteOperator {
     }
 
     /// What the leading master says about its connected agents.
-    fn agent_reports(&self, cx: &Context<'_>, is_cramped: bool) -> Option<Vec<AgentReport>> {
+    fn agent_reports(&self, cx: &Context<'_>, one: &Tracked) -> Option<Vec<AgentReport>> {
         let leading = cx.leading()?;
         let admitted = cx.leading_master()?.registry().admitted();
-        let amount = if is_cramped { 0 } else { 1 << 40 };
+        let unless = |is_lacking: bool| if is_lacking { 0 } else { 1 << 40 };
+        let is_busy = one.trouble == Trouble::Busy;
+        let unused = UnusedResources {
+            cpus: unless(is_busy && one.volumes.keeps_set_id),
+            mem: unless(is_busy && !one.volumes.keeps_set_id),
+            disk: unless(one.trouble == Trouble::Cramped),
+            gpus: 0,
+        };
         let mut reports = Vec::new();
         for (id, is_connected) in leading.known_agents() {
             let Some(admission) = admitted.get(id) else {
@@ -425,12 +446,7 @@ impl SiteOperator {
                 agent: Arc::new(agent),
                 presence,
                 state: state.into(),
-                unused: UnusedResources {
-                    cpus: amount,
-                    mem: amount,
-                    disk: amount,
-                    gpus: 0,
-                },
+                unused,
             });
         }
         Some(reports)

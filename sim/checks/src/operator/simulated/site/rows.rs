@@ -101,6 +101,8 @@ impl Rows {
     /// Records that the operator wants the volume's owner to use it.
     pub fn choose(&mut self, key: &str) {
         match self.disks.get_mut(key) {
+            // Its rows are in the volume that a conversion has filled.
+            Some(content) if content.is_emptied => return,
             Some(content) => content.is_chosen = true,
             None => drop(self.chosen.insert(key.to_owned())),
         }

@@ -54,7 +54,7 @@ struct Case<'a> {
     scope: BTreeSet<Owner>,
     /// The copies that the set uses. That of the subject is the first, if it has one.
     homes: Vec<&'a CopyRow>,
-    is_cramped: bool,
+    trouble: Trouble,
 }
 
 impl Case<'_> {
@@ -140,7 +140,9 @@ impl Case<'_> {
     }
 
     fn check_target(&self, causes: &mut Causes) {
-        causes.require(self.is_cramped, RefusalReason::Unfit, "the agent is full");
+        let is_cramped = self.trouble == Trouble::Cramped;
+        causes.require(is_cramped, RefusalReason::Unfit, "the disk is full");
+        let is_busy = self.trouble == Trouble::Busy;
         let file = &self.decision.before.file;
         let mut apps = self
             .scope
@@ -149,6 +151,7 @@ impl Case<'_> {
         let has_constraint = apps.any(|app| app.only_on.is_some());
         causes.allow(has_constraint, RefusalReason::Unfit);
         let Some(target) = self.target() else {
+            causes.allow(is_busy, RefusalReason::Unfit);
             let in_use = self.sent.agents.iter().map(|one| one.agent.id.as_str());
             let in_use = Vec::from_iter(in_use.filter(|id| self.presence(id) == Presence::InUse));
             causes.require(in_use.is_empty(), RefusalReason::Unavailable, "no agent");
@@ -178,6 +181,21 @@ impl Case<'_> {
         let mut reports = self.sent.agents.iter();
         let report = reports.find(|one| one.agent.id.as_str() == target);
         let is_elsewhere = self.own_home().is_none_or(|home| home.agent_id != target);
+        // An app that stays on its agent reuses the resources of its tasks.
+        let stays = self.homes.iter().all(|home| home.agent_id == target);
+        let is_needless = !is_elsewhere && stays && self.decision.before.deployments.is_empty();
+        let has_tasks = |name: &&str| {
+            self.decision
+                .before
+                .tasks
+                .iter()
+                .any(|one| one.app == *name)
+        };
+        let is_running = self.direct_apps().iter().all(has_tasks);
+        causes.allow(
+            is_busy && !(is_needless && is_running),
+            RefusalReason::Unfit,
+        );
         for name in self.direct_apps() {
             let is_ruled_out = file.apps.get(name).is_some_and(|app| {
                 let host = report.map(|one| &one.agent.hostname);
@@ -186,6 +204,10 @@ impl Case<'_> {
             let is_settled = !self.decision.before.deployments.contains_key(name);
             let applies = is_ruled_out && is_elsewhere && is_settled;
             causes.require(applies, RefusalReason::Unfit, "a constraint is not met");
+            let has_instances = file.apps.get(name).is_some_and(|app| app.instances > 0);
+            let applies =
+                is_busy && has_instances && has_tasks(&name) && is_elsewhere && is_settled;
+            causes.require(applies, RefusalReason::Unfit, "its instances do not fit");
         }
     }
 
@@ -359,7 +381,7 @@ impl SiteOperator {
             decision,
             scope,
             homes,
-            is_cramped: one.trouble == Trouble::Cramped,
+            trouble: one.trouble,
         };
         let mut causes = case.causes();
         self.check_conflicts(&case, cx.now(), &mut causes);
@@ -420,7 +442,10 @@ impl SiteOperator {
             let why = "another operation is changing its set";
             causes.require(is_in_the_way && overlaps, RefusalReason::Conflict, why);
             let mut members = view.mounting.iter().map(owner_of);
-            let may_overlap = is_in_flux || members.any(|app| case.scope.contains(&app));
+            // The earlier tasks of an app may have connected its set with others.
+            let is_outdated = |app: &Owner| !other.volumes.scope.contains(app);
+            let may_overlap =
+                is_in_flux || members.any(|app| case.scope.contains(&app) || is_outdated(&app));
             causes.allow(is_in_the_way && may_overlap, RefusalReason::Conflict);
         }
         if let Some(target) = case.target().filter(|_| !case.is_already_there()) {

@@ -3,18 +3,17 @@
 use super::super::observe::volume_ids;
 use super::has_volume;
 use super::host_work::is_movable;
-use super::tracked::{Harm, STOP_LAG, Tracked, Trouble};
+use super::tracked::{STOP_LAG, Tracked, Trouble};
 use super::view::{has_health_check, key_of, owner_of, owner_of_key, short_name, spec_of};
 use super::watched::Call;
 use super::{Context, SiteOperator, services};
-use crate::operator::model::{AppSpec, Owner, Usage, Verdict, Work};
+use crate::operator::model::{AppSpec, Owner, SiteView, Usage, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::executor::Watch;
 use tepui_core::ids::{AgentId, TaskId};
-use tepui_core::message::hosts::HostOrder;
-use tepui_core::model::VolumeDirectory;
+use tepui_core::model::{NamedVolume, VolumeDirectory};
 use tepui_core::procedure::Phase;
 use tepui_core::scheduler::replicated::RESCUED;
 use tepui_core::wire;
@@ -23,7 +22,6 @@ use tepui_sim::replicated::{Process, Program};
 
 const MOUNTS: &str = "site.tasks-mount-the-current-volume";
 const STOPS: &str = "operations.stop-tasks-only-if-necessary";
-const MOVES: &str = "operations.rebalances-follow-their-plan";
 /// The time from the master's check of a launch until the process starts.
 const LAUNCH_TAKES: Duration = Duration::from_millis(500);
 
@@ -65,6 +63,7 @@ impl Running {
 #[derive(Debug, Default)]
 pub(super) struct Directory {
     entry: Option<Arc<[u8]>>,
+    stored: VolumeDirectory,
     /// The keys of the open volumes, each with its agent.
     pub open: BTreeMap<String, AgentId>,
     /// When each of the other volumes was last open.
@@ -73,10 +72,42 @@ pub(super) struct Directory {
     is_rescued: bool,
 }
 
+impl Directory {
+    /// Compares what agents and other schedulers are told with the definitions.
+    pub fn check(&self, site: &SiteView) -> Verdict {
+        let mut defined = BTreeSet::new();
+        for (name, app) in &site.file.apps {
+            for mount in app.mounts() {
+                let reads = app.usage(&mount.volume) == Some(Usage::Reads);
+                defined.insert((name.clone(), mount.volume.clone(), reads));
+            }
+        }
+        let stored = &self.stored;
+        let mounts = stored.app_mounts.iter();
+        let mounts =
+            mounts.map(|one| (short_name(&one.app), short_name(&one.volume), one.read_only));
+        let is_right = |row: &NamedVolume| {
+            let spec = site.file.volumes.get(&short_name(&row.name));
+            let copy = site.copy(key_of(&row.persistence_id));
+            spec.is_some_and(|one| one.size_mib.is_none() == row.is_unsized)
+                && copy.is_some_and(|one| one.agent_id == row.agent_id.as_str())
+        };
+        let mut names = site.file.volumes.keys();
+        let is_true = defined == mounts.collect()
+            && names.all(|name| stored.contains(&Owner::Volume(name.clone()).full_name()))
+            && (stored.volumes.iter().filter(|row| row.is_open)).all(is_right);
+        if !is_true && !self.is_rescued {
+            let found = format!("{stored:?} is published for {:?}", site.file);
+            return Err((MOUNTS, found));
+        }
+        Ok(())
+    }
+}
+
 /// A load balancer that needs some time to remove a task.
 #[derive(Debug, Default)]
 pub(super) struct Balancer {
-    routed: BTreeSet<TaskId>,
+    pub routed: BTreeSet<TaskId>,
     /// When it removes each task that is being killed.
     removals: BTreeMap<TaskId, Duration>,
     reported: Vec<TaskId>,
@@ -87,6 +118,12 @@ impl SiteOperator {
     pub(super) fn users_of<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a Running> {
         let all = self.processes.values();
         all.filter(move |one| one.usage_of(key).is_some())
+    }
+
+    /// Whether no fault can have kept the scheduler from knowing of the process, and stopping it.
+    pub(super) fn is_reachable_since_start(&self, process: &Running) -> bool {
+        self.weather.hosts[&process.host].unsteady_at < process.started
+            && (self.weather).has_id(&process.host, process.agent_id.as_str())
     }
 
     /// Whether an order or a deployment has changed the app or volume lately.
@@ -144,6 +181,7 @@ impl SiteOperator {
             let key = key_of(&row.persistence_id);
             known.open.insert(key.into(), row.agent_id.clone());
         }
+        known.stored = directory;
         for key in before.keys().filter(|key| !known.open.contains_key(*key)) {
             known.closed_at.insert(key.clone(), cx.now());
         }
@@ -313,58 +351,6 @@ impl SiteOperator {
         self.balancer.routed.remove(&process.task.task_id);
     }
 
-    fn count(&self, app: &str) -> usize {
-        let all = self.processes.values();
-        all.filter(|one| one.app.as_deref() == Some(app)).count()
-    }
-
-    /// Checks a task that has started during a rebalance.
-    fn check_replacement(&mut self, task_id: &TaskId) -> Verdict {
-        let process = &self.processes[task_id];
-        let Some(app) = process.app.as_ref().filter(|app| is_movable(app)) else {
-            return Ok(());
-        };
-        let counts = [self.count("front"), self.count("worker")];
-        for one in self.operations.values_mut() {
-            let is_exact = one.is_running() && one.harm != Harm::Other;
-            let (Some(work), Work::Rebalance { moves, at_once }) =
-                (&mut one.host_work, &one.order.work)
-            else {
-                continue;
-            };
-            let (HostOrder::Rebalance(plan), Some(front), Some(worker)) = (
-                &work.order,
-                work.full_apps.get("front"),
-                work.full_apps.get("worker"),
-            ) else {
-                continue;
-            };
-            if !is_exact || !work.is_feasible {
-                continue;
-            }
-            work.started += 1;
-            let extra = [
-                counts[0].saturating_sub(*front as usize),
-                counts[1].saturating_sub(*worker as usize),
-            ];
-            let mut planned = moves.iter();
-            let problem = if !planned.any(|own| own.app == *app && own.to == process.host) {
-                "is not in its plan"
-            } else if work.started > moves.len() {
-                "is one more than it has planned"
-            } else if extra[0] + extra[1] > usize::from(*at_once) {
-                "is one more than may move at once"
-            } else if plan.moves[0].is_constrained && extra[0].max(extra[1]) > 1 {
-                "moves beside another task of an app with constraints"
-            } else {
-                continue;
-            };
-            let found = format!("{}: {task_id} on {} {problem}", one.id, process.host);
-            return Err((MOVES, found));
-        }
-        Ok(())
-    }
-
     pub(super) fn on_signal(&mut self, cx: &mut Context<'_>, task_id: &TaskId) -> Verdict {
         let now = cx.now();
         let Some(process) = self.processes.get_mut(task_id) else {
@@ -382,9 +368,12 @@ impl SiteOperator {
         if was_changed {
             return Ok(());
         }
-        for one in self.running().filter(|one| !one.is_spoiled()) {
-            self.check_safe_stop(cx, one, task_id)?;
-            self.check_wait_for_jobs(one, app)?;
+        for one in self.running() {
+            self.check_skipped_steps(one, task_id)?;
+            if !one.is_spoiled() {
+                self.check_safe_stop(cx, one, task_id)?;
+                self.check_wait_for_jobs(one, app)?;
+            }
         }
         let since = now.saturating_sub(STOP_LAG);
         let is_quiet = self.weather.is_calm(since)
@@ -407,38 +396,6 @@ impl SiteOperator {
         });
         if is_quiet && !has_cause && self.rescued_at.is_none() {
             return Err((STOPS, format!("{task_id} is stopped without a reason")));
-        }
-        Ok(())
-    }
-
-    /// Checks that an undisturbed drain or rebalance costs no capacity and no request.
-    fn check_safe_stop(&self, cx: &mut Context<'_>, one: &Tracked, task_id: &TaskId) -> Verdict {
-        let now = cx.now();
-        let process = &self.processes[task_id];
-        let (Some(work), Some(app)) = (&one.host_work, &process.app) else {
-            return Ok(());
-        };
-        let gives_up_after = work.gives_up_after(one.timeout);
-        if !one.hosts.contains(&process.host) || gives_up_after == Some(Duration::ZERO) {
-            return Ok(());
-        }
-        cx.probe("site.safe-stop-checked");
-        let is_cut = gives_up_after.is_some() && one.age(now) >= one.timeout.mul_f64(0.98);
-        if self.balancer.routed.contains(task_id) && !is_cut {
-            let found = format!("{} signals {task_id}, which still gets requests", one.id);
-            return Err(("operations.drains-lose-no-request", found));
-        }
-        let is_protected = match gives_up_after {
-            Some(wait) => app == "front" && one.age(now) < wait.mul_f64(0.98),
-            None => true,
-        };
-        let own = self.processes.values().filter(|one| one.app == process.app);
-        let serving = own.filter(|one| one.serves(now)).count();
-        if let Some(instances) = work.full_apps.get(app).filter(|_| is_protected)
-            && serving < *instances as usize
-        {
-            let found = format!("{} leaves {app} {serving} of {instances} instances", one.id);
-            return Err(("operations.drains-keep-capacity", found));
         }
         Ok(())
     }

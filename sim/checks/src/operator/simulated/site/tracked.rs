@@ -3,9 +3,10 @@
 use super::host_work::HostWork;
 use super::volume_work::VolumeWorkState;
 use super::{Context, LOOK_EVERY, SiteOperator};
-use crate::operator::model::{LONG_TIMEOUT, OperationOrder, Verdict};
+use crate::operator::model::{LONG_TIMEOUT, OperationOrder, Verdict, Work};
 use std::collections::BTreeSet;
 use std::time::Duration;
+use tepui_core::ids::AgentId;
 use tepui_core::procedure::{End, Outcome, Phase, Procedure, ProcedureId};
 
 /// The time that a change of leader may add to an operation.
@@ -39,8 +40,10 @@ pub(super) enum Trouble {
     EmptyUpload,
     /// The upload takes longer than one lease.
     SlowUpload,
-    /// The masters report that no agent has free resources.
+    /// The masters report that no agent has free disk space.
     Cramped,
+    /// The same for CPUs or memory.
+    Busy,
     /// The tasks that start during the operation exit at once.
     Crashes,
 }
@@ -64,6 +67,8 @@ pub(super) struct Tracked {
     pub is_void: bool,
     /// For the first cancellation: whether it is to reactivate agents.
     pub cancellation: Option<bool>,
+    /// Whether any cancellation is to reactivate agents.
+    pub may_reactivate: bool,
     /// The hosts that must stay up.
     pub hosts: BTreeSet<String>,
     /// The hosts that must stay down.
@@ -108,6 +113,7 @@ impl Tracked {
             is_challenged: false,
             is_void: false,
             cancellation: None,
+            may_reactivate: false,
             hosts: BTreeSet::new(),
             lost_hosts: BTreeSet::new(),
             source: None,
@@ -127,6 +133,26 @@ impl Tracked {
 
     pub fn is_running(&self) -> bool {
         self.started_at.is_some() && self.ended_at.is_none()
+    }
+
+    /// Whether it runs, or may yet start.
+    pub fn is_unfinished(&self) -> bool {
+        self.ended_at.is_none() && !self.is_refused
+    }
+
+    /// The agents on which it reads or writes the data of volumes.
+    pub fn agents_with_data(&self) -> Vec<&AgentId> {
+        let Some(plan) = &self.volumes.plan else {
+            return Vec::new();
+        };
+        let is_restore = matches!(self.order.work, Work::Restore { .. });
+        let mut agents = vec![&plan.target];
+        for copy in &plan.copies {
+            agents.extend(copy.backup.iter().map(|backup| &backup.agent.id));
+            let sources = copy.replaced.iter().filter(|_| !is_restore);
+            agents.extend(sources.map(|source| &source.agent.id));
+        }
+        agents
     }
 
     /// Whether it runs, may yet start, or has ended less than `lag` ago.
@@ -279,10 +305,9 @@ impl SiteOperator {
         self.operations.values().filter(|one| one.is_running())
     }
 
-    /// The operations that run, or may yet start.
     pub(super) fn unfinished_mut(&mut self) -> impl Iterator<Item = &mut Tracked> {
         let all = self.operations.values_mut();
-        all.filter(|one| one.ended_at.is_none() && !one.is_refused)
+        all.filter(|one| one.is_unfinished())
     }
 
     pub(super) fn spoil_all(&mut self) {
@@ -311,7 +336,11 @@ impl SiteOperator {
                 continue;
             }
             let phase = one.phase.map_or("", Phase::name);
-            if now > one.due_at {
+            let is_due = match one.host_work {
+                Some(_) => cx.is_overdue(&one.id),
+                None => now > one.due_at,
+            };
+            if is_due {
                 one.overdue += LOOK_EVERY;
             }
             if one.overdue > one.overdue_max() {

@@ -7,11 +7,11 @@ use super::tracked::{Harm, Tracked, Trouble};
 use super::view::{owner_of, owner_of_key, site_view};
 use super::watched::Decision;
 use super::{Context, SiteOperator, services};
-use crate::operator::model::{CopyState, Owner, SiteView, Verdict, Work};
+use crate::operator::model::{CopyState, Owner, SiteFile, SiteView, Verdict, Work};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_core::procedure::{End, Outcome, Phase};
+use tepui_core::procedure::{End, Outcome, Phase, ProcedureId};
 use tepui_services::{Request, UPLOAD_LEASE, VolumePlan, VolumeProcedure};
 
 const RESULTS: &str = "operations.results-are-true";
@@ -30,8 +30,8 @@ pub(super) struct VolumeWorkState {
     /// The apps and volumes that no other operation may change meanwhile.
     pub scope: BTreeSet<Owner>,
     pub stopped_apps: BTreeSet<String>,
-    /// Those of them whose definitions use its subject, and not only their earlier tasks.
-    defined_users: Vec<String>,
+    /// The definitions at its start.
+    file: SiteFile,
     /// Whether an order has scaled one of its apps or killed a task, or one was not ready at first.
     pub is_touched: bool,
     /// Whether it has reached a phase in which it may stop tasks.
@@ -72,11 +72,27 @@ impl VolumeWorkState {
                 in_phase + self.wait + slack
             }
             Phase::Starting if self.is_touched => return None,
+            // A new leader cannot know when the lease was last renewed.
+            Phase::Uploading if one.order.is_abandoned && one.harm == Harm::Failover => {
+                in_phase + 2 * UPLOAD_LEASE + slack
+            }
             Phase::Uploading if one.order.is_abandoned => in_phase + UPLOAD_LEASE + slack,
             _ if one.trouble == Trouble::SlowUpload => WORK_TAKES + SLOW_UPLOAD_TAKES,
             _ => WORK_TAKES,
         })
     }
+}
+
+/// The operations whose apps also mount volumes of `new`. The earlier tasks of a changed app can
+/// connect two sets that the definitions do not.
+fn linked_operations(cx: &Context<'_>, new: &Tracked, decision: &Decision) -> Vec<ProcedureId> {
+    let leader = services(cx).zip(cx.leader_now());
+    let Some(own) = leader.and_then(|(leader, now)| leader.procedure(now, &new.id)) else {
+        return Vec::new();
+    };
+    let others = decision.operations.iter();
+    let linked = others.filter(|other| other.mounting.iter().any(|app| own.mounting.contains(app)));
+    linked.map(|one| one.view.procedure.id.clone()).collect()
 }
 
 impl SiteOperator {
@@ -133,6 +149,7 @@ impl SiteOperator {
             let mut homes = scope.iter().filter_map(|member| before.home(member));
             one.volumes.is_touched |= homes.any(|home| home.agent_id != plan.target.as_str());
         }
+        let linked = linked_operations(cx, &one, decision);
         for other in self.operations.values_mut() {
             let overlaps = match &other.host_work {
                 Some(work) => work.is_in_the_way_of(&one, other),
@@ -141,7 +158,9 @@ impl SiteOperator {
                     let share_limit = self.limit_mib.is_some()
                         && matches!(one.order.work, Work::Convert { .. })
                         && matches!(other.order.work, Work::Convert { .. });
-                    share_limit || !other.volumes.scope.is_disjoint(&scope)
+                    share_limit
+                        || linked.contains(&other.id)
+                        || !other.volumes.scope.is_disjoint(&scope)
                 }
             };
             if overlaps && (other.is_recent(now, Duration::ZERO) || other.volumes.is_unsettled) {
@@ -156,10 +175,7 @@ impl SiteOperator {
         apps.extend(one.order.work.owner().cloned());
         apps.retain(|owner| matches!(owner, Owner::App(_)) && !plan.copies.is_empty());
         one.volumes.stopped_apps = apps.iter().map(|app| app.name().to_owned()).collect();
-        let subject = one.order.work.owner().map_or("", Owner::name);
-        let users = before.file.apps.iter();
-        let users = users.filter(|(name, app)| *name == subject || app.usage(subject).is_some());
-        one.volumes.defined_users = users.map(|(name, _)| name.clone()).collect();
+        one.volumes.file = before.file.clone();
         one.volumes.scope = scope;
         one.volumes.plan = Some(Arc::clone(plan));
         self.operations.insert(id.to_owned(), one);
@@ -180,6 +196,11 @@ impl SiteOperator {
         }
         for view in &views {
             self.follow_one(cx, view)?;
+        }
+        self.check_busy_agents(leader, &views)?;
+        let is_running = views.iter().any(|one| one.view.procedure.is_running());
+        if is_running && cx.is_stored() && self.rng.chance(1, 6) {
+            self.try_futures(cx)?;
         }
         Ok(())
     }
@@ -216,6 +237,9 @@ impl SiteOperator {
         if progress.is_new_phase {
             cx.note(|| format!("{id} is {}: {:?}", procedure.phase.name(), view.volumes));
             self.on_volume_phase(view)?;
+            if procedure.phase == Phase::Starting {
+                self.check_swap(cx, id)?;
+            }
             if procedure.is_running() {
                 self.aim(cx, id, procedure.phase);
             }
@@ -354,23 +378,23 @@ impl SiteOperator {
             }
             if !one.is_spoiled() && !one.volumes.is_touched {
                 self.check_users(&owner, spare, site, now).or_else(wrong)?;
+                let mut earlier = source.iter().flat_map(|key| self.users_of(key));
+                if let Some(user) = earlier.find(|user| self.is_reachable_since_start(user)) {
+                    return wrong(format!("{user:?} still runs"));
+                }
             }
         }
-        if let Work::Convert { from, to, .. } = &one.order.work
+        if let Work::Convert {
+            from,
+            to,
+            is_unsized,
+        } = &one.order.work
             && !one.is_spoiled()
+            && !site
+                .file
+                .is_conversion_of(&one.volumes.file, from, to, *is_unsized)
         {
-            let file = &site.file;
-            let name = from.name();
-            let remains = file.volumes.contains_key(name) || file.has_own_volume(name);
-            let mut apps = one
-                .volumes
-                .defined_users
-                .iter()
-                .map(|app| file.apps.get(app));
-            let are_mounted = apps.all(|app| app.is_some_and(|app| app.usage(to).is_some()));
-            if remains || !file.volumes.contains_key(to) || !are_mounted {
-                return wrong(format!("the definitions are {file:?}"));
-            }
+            return wrong(format!("the definitions are {:?}", site.file));
         }
         Ok(())
     }

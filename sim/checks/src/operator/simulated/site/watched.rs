@@ -14,7 +14,7 @@ use tepui_core::rng::Rng;
 use tepui_core::scheduler::Event;
 use tepui_core::scheduler::replicated::{Entries, RESCUED, Replicated, Step};
 use tepui_core::time::{Now, Time};
-use tepui_core::wire::DecodeError;
+use tepui_core::wire::{self, DecodeError};
 use tepui_services::{
     Answer, BackupView, Config, Output, ProcedureRequest, Request, Services, VolumeProcedure,
 };
@@ -66,7 +66,7 @@ pub(crate) struct Watched {
     /// How many steps have written anything.
     pub(super) writes: u64,
     evacuated: BTreeSet<AgentId>,
-    limit_mib: Option<u64>,
+    config: Config,
 }
 
 fn dry_run_of(request: &Request) -> Option<Request> {
@@ -80,6 +80,19 @@ fn dry_run_of(request: &Request) -> Option<Request> {
 }
 
 impl Watched {
+    /// The scheduler that an election or a rescue would start now. `None` during a real rescue.
+    pub(super) fn successor(&self, now: Now, term: u64, is_rescue: bool) -> Option<Services> {
+        let mut entries = self.inner.entries().clone();
+        if entries.contains_key(RESCUED) {
+            return None;
+        }
+        if is_rescue {
+            entries.insert(RESCUED.into(), Arc::from(wire::encode(&now.wall)));
+        }
+        let rng = Rng::from_seed(term, "successor");
+        Services::restore(&self.config, now, term, rng, &entries).ok()
+    }
+
     pub(super) fn services(&self) -> Option<&Services> {
         self.inner.services()
     }
@@ -89,7 +102,7 @@ impl Watched {
         let services = self.services()?;
         Some(
             self.listing
-                .get_or_init(|| site_view(services, self.limit_mib)),
+                .get_or_init(|| site_view(services, self.config.volume_limits.each_mib)),
         )
     }
 
@@ -158,7 +171,7 @@ impl Replicated for Watched {
             listing: OnceCell::new(),
             writes: 0,
             evacuated: BTreeSet::new(),
-            limit_mib: config.volume_limits.each_mib,
+            config: config.clone(),
         })
     }
 

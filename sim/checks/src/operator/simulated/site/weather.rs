@@ -3,8 +3,9 @@
 
 use super::Context;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
-use tepui_core::ids::AgentId;
+use tepui_core::ids::{AgentId, MasterId};
 use tepui_core::model::{AgentMark, DrainState};
 
 /// How long a part of the cluster must have worked before the checks rely on it.
@@ -37,8 +38,10 @@ pub(super) struct Weather {
     pub hosts: BTreeMap<String, Host>,
     /// The agents of the direct orders that the masters have not answered yet.
     pub asked: Vec<AgentId>,
+    /// A follower that was stopped, with the time in which the leader must know that.
+    pub absent_master: Option<(MasterId, Range<Duration>)>,
     pub aimed_faults: u64,
-    random_faults: u64,
+    pub random_faults: u64,
     shaken_until: Duration,
     /// The last time at which the masters or the scheduler had no working leader.
     unled_at: Duration,
@@ -67,6 +70,7 @@ impl Weather {
     pub fn disturb(&mut self, host: &str, until: Duration) {
         if let Some(host) = self.hosts.get_mut(host) {
             host.unsteady_at = host.unsteady_at.max(until);
+            host.expected_at = host.expected_at.max(until);
         }
     }
 
@@ -115,7 +119,7 @@ impl Weather {
                 host.marked_at = now;
             }
             if is_expected || has_restarted || host.has_maintenance {
-                host.expected_at = now;
+                host.expected_at = host.expected_at.max(now);
             }
         }
         restarted
