@@ -14,8 +14,9 @@ fn removals_of_hosts_end_under_random_faults() {
 }
 
 #[test]
-fn a_removal_fails_if_its_lost_host_returns() {
+fn operations_fail_if_their_hosts_differ_from_the_plan() {
     run("hosts/returned", 2);
+    run("hosts/lost_target", 2);
 }
 
 #[test]

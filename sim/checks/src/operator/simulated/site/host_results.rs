@@ -209,11 +209,7 @@ impl SiteOperator {
                 let goal = &work.goal;
                 (goal.as_ref() != Some(&places)).then(|| format!("{places:?} is not {goal:?}"))
             }
-            HostOrder::Rebalance(_) => {
-                let target = one.target.as_ref()?;
-                (work.full_apps.len() == 2 && !work.arrivals.contains(target))
-                    .then(|| format!("no task has started on {target}"))
-            }
+            HostOrder::Rebalance(_) => None,
             HostOrder::Drain(drain) => drain.agents.iter().find_map(|id| {
                 let begun = registry
                     .operator()

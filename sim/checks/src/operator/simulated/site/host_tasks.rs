@@ -32,7 +32,6 @@ impl SiteOperator {
             else {
                 continue;
             };
-            work.arrivals.insert(process.host.clone());
             let (HostOrder::Rebalance(plan), Some(front), Some(worker)) = (
                 &work.order,
                 work.full_apps.get("front"),

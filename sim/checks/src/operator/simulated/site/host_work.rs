@@ -41,8 +41,6 @@ pub(super) struct HostWork {
     pub goal: Option<BTreeMap<(String, String), u32>>,
     /// How many tasks of the moved apps have started since.
     pub started: usize,
-    /// The hosts on which they have started, whatever the faults.
-    pub arrivals: BTreeSet<String>,
     /// The master that a removal takes away.
     pub master: Option<MasterId>,
     pub were_marked: BTreeSet<AgentId>,
@@ -302,7 +300,6 @@ impl SiteOperator {
             is_feasible: one.trouble == Trouble::None,
             goal: self.goal_of(&one.order.work),
             started: 0,
-            arrivals: BTreeSet::new(),
             master: None,
             were_marked: were_marked.cloned().collect(),
             marked_at: None,
