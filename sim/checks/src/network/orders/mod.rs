@@ -437,11 +437,11 @@ impl Promises {
                 }
             }
             // An enrollment stores its key before the scheduler records the new account.
-            (Job::Attempt(_), _, Ok(Reply::Thumbprint(thumbprint))) => {
-                if *thumbprint != run.thumbprint {
-                    run.is_outdated = true;
-                    run.must_stop = Some("it has the key of another account");
-                }
+            (Job::Attempt(_), _, Ok(Reply::Thumbprint(thumbprint)))
+                if *thumbprint != run.thumbprint =>
+            {
+                run.is_outdated = true;
+                run.must_stop = Some("it has the key of another account");
             }
             (_, _, Ok(Reply::Order(state))) => {
                 run.polls_at = now + state.retry_after.unwrap_or_default();

@@ -358,9 +358,11 @@ impl SiteOperator {
             false => weather.is_steady(name, now) || weather.is_lost(name, now),
         };
         let absent_master = weather.absent_master.as_ref();
-        let lacks_master = work.master.is_some()
-            && absent_master.is_some_and(|(_, time)| now < time.end + MASTER_RETURNS_IN);
-        if !weather.hosts.keys().all(is_certain) || !weather.asked.is_empty() || lacks_master {
+        // The leader may remove itself, and a random fault may have set its successor's clock.
+        let risks_master = work.master.is_some()
+            && (weather.random_faults > 0
+                || absent_master.is_some_and(|(_, time)| now < time.end + MASTER_RETURNS_IN));
+        if !weather.hosts.keys().all(is_certain) || !weather.asked.is_empty() || risks_master {
             one.spoil();
         }
         self.mark_rivals(&mut one, &work, now);

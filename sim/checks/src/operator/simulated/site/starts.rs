@@ -1,7 +1,7 @@
 //! Judges whether the scheduler accepts or refuses an operation about volumes.
 
 use super::tracked::Trouble;
-use super::view::owner_of;
+use super::view::{id_of, owner_of};
 use super::watched::Decision;
 use super::{Context, SiteOperator};
 use crate::operator::model::{
@@ -384,7 +384,7 @@ impl SiteOperator {
             trouble: one.trouble,
         };
         let mut causes = case.causes();
-        self.check_conflicts(&case, cx.now(), &mut causes);
+        self.check_conflicts(cx, &case, &mut causes);
         // With two candidates, the listing does not show which copy an operation takes.
         let is_clear = case.homes.iter().all(|home| {
             let same = before.copies.iter().filter(|one| one.owner == home.owner);
@@ -420,7 +420,8 @@ impl SiteOperator {
         Ok(())
     }
 
-    fn check_conflicts(&self, case: &Case<'_>, now: Duration, causes: &mut Causes) {
+    fn check_conflicts(&self, cx: &Context<'_>, case: &Case<'_>, causes: &mut Causes) {
+        let now = cx.now();
         let is_restore = matches!(case.work, Work::Restore { .. });
         // The earlier tasks of a changed app may still connect it with the set.
         let is_in_flux = !case.decision.before.deployments.is_empty()
@@ -431,6 +432,10 @@ impl SiteOperator {
                 .iter()
                 .any(|member| self.is_changing(member, now));
         causes.allow(is_in_flux && !case.sent.force, RefusalReason::Deploying);
+        let own_set = super::services(cx)
+            .filter(|_| matches!(case.subject, Owner::Volume(_)))
+            .map(|leader| leader.set_of(&id_of(case.subject)))
+            .unwrap_or_default();
         for view in &case.decision.operations {
             let procedure = &view.view.procedure;
             let is_in_the_way = match procedure.is_running() {
@@ -444,8 +449,9 @@ impl SiteOperator {
             let mut members = view.mounting.iter().map(owner_of);
             // The earlier tasks of an app may have connected its set with others.
             let is_outdated = |app: &Owner| !other.volumes.scope.contains(app);
-            let may_overlap =
-                is_in_flux || members.any(|app| case.scope.contains(&app) || is_outdated(&app));
+            let may_overlap = is_in_flux
+                || members.any(|app| case.scope.contains(&app) || is_outdated(&app))
+                || view.mounting.iter().any(|app| own_set.apps.contains(app));
             causes.allow(is_in_the_way && may_overlap, RefusalReason::Conflict);
         }
         if let Some(target) = case.target().filter(|_| !case.is_already_there()) {
