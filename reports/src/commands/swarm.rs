@@ -269,6 +269,8 @@ mod tests {
         "jobs/small_burst",
         "jobs/year",
         // Their faults are scripted, and a listed scenario has the same users with random faults.
+        "hosts/lost_target",
+        "hosts/returned",
         "jobs/brief_leaders",
         "jobs/failovers",
         "jobs/jepsen_short",

@@ -2,7 +2,7 @@
 
 use super::connection::Connection;
 use super::faults::Fault;
-use super::invariants::patience;
+use super::invariants::launch_timeout;
 use super::{Container, Host, time};
 use crate::network::Context;
 use crate::network::checks::{Checks, Snapshot};
@@ -64,7 +64,7 @@ pub(super) struct Launch {
     pub join: Join,
     pub began: Duration,
     /// How long the manual lets it wait.
-    pub patience: Duration,
+    pub launch_timeout: Duration,
     deadline: Time,
     /// When the CNI plugins end. `None` until the launch is admitted.
     attached_at: Option<Duration>,
@@ -299,7 +299,7 @@ impl Host {
             address,
             join,
             began: cx.now(),
-            patience: patience(self.agent.refused_at, cx.now()),
+            launch_timeout: launch_timeout(self.agent.refused_at, cx.now()),
             deadline: self.agent.follower.launch_deadline(time(cx)),
             attached_at: None,
             is_cancelled: false,

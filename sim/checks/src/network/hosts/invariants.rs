@@ -100,7 +100,7 @@ pub(super) struct Watch {
 }
 
 /// How long a launch that begins now waits for the network.
-pub(super) fn patience(refused_at: Option<Duration>, now: Duration) -> Duration {
+pub(super) fn launch_timeout(refused_at: Option<Duration>, now: Duration) -> Duration {
     match refused_at {
         Some(at) if now < at + LAUNCH_WAITS_MAX => LAUNCH_WAITS_MIN,
         _ => LAUNCH_WAITS_MAX,
@@ -473,7 +473,7 @@ impl Host {
                 }
             }
             Admission::Delayed(reason) => {
-                if waited >= launch.patience {
+                if waited >= launch.launch_timeout {
                     self.violate(cx, "network.launches-wait", &format!("delays: {reason}"));
                 }
             }
@@ -481,7 +481,7 @@ impl Host {
                 cx.probe("network.launch-refused");
                 // After a launch has given up, the next ones wait only briefly.
                 let calm_since = self.watch.contact_since.max(self.faults.sound_from);
-                if waited < launch.patience
+                if waited < launch.launch_timeout
                     || now > calm_since + 2 * LAUNCH_WAITS_MAX + CONFIRMED_WITHIN / 2
                 {
                     self.violate(cx, "network.launches-wait", &format!("refuses: {reason}"));

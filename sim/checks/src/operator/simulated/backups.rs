@@ -253,7 +253,7 @@ impl SimulatedOperator {
             return;
         }
         let first = &view.backup.agent.hostname;
-        cx.note(|| format!("the backups of all hosts are Silent, and {first} returns first"));
+        cx.note(|| format!("no host lists its backups, and {first} returns first"));
         for host in &self.hosts {
             let seconds = if host.name == *first { 10 } else { 22 };
             let trouble = (Trouble::Silent, cx.now() + Duration::from_secs(seconds));

@@ -243,7 +243,7 @@ impl Tracked {
             Harm::Nothing | Harm::Failover => self.started_at.unwrap_or(now),
         };
         self.due_at = began + self.timeout;
-        // Each leader waits anew for the agent of a conversion.
+        // Each leader waits again for the agent of a conversion.
         if self.phase == Some(Phase::Undoing) && self.host_work.is_none() {
             self.overdue = Duration::ZERO;
         }
