@@ -38,7 +38,10 @@ pub(super) async fn find_agent(masters: &Masters, agent_id: &AgentId) -> Result<
                     .and_then(|value| addresses_of(&value, agent_id));
                 match found {
                     Some(addresses) => return reachable(&addresses, agent_id).await,
-                    None => error = format!("{master} has no agent {agent_id}"),
+                    None if answer.status.is_success() => {
+                        error = format!("{master} has no agent {agent_id}");
+                    }
+                    None => error = unexpected(master, &answer),
                 }
             }
         }
@@ -82,16 +85,23 @@ async fn reachable(addresses: &[String], agent_id: &AgentId) -> Result<String, S
             Ok(Ok(answer)) => {
                 allowed(address, &answer)?;
                 let state = serde_json::from_slice::<AgentState>(&answer.body);
-                if state.is_ok_and(|state| state.id == agent_id.as_str()) {
-                    return Ok(address.clone());
+                match state {
+                    Ok(state) if state.id == agent_id.as_str() => return Ok(address.clone()),
+                    _ if answer.status.is_success() => {
+                        errors.push(format!("{address} is not {agent_id}"));
+                    }
+                    _ => errors.push(unexpected(address, &answer)),
                 }
-                errors.push(format!("{address} is not {agent_id}"));
             }
             Ok(Err(error)) => errors.push(error.to_string()),
             Err(_) => errors.push(format!("{address} does not answer")),
         }
     }
     Err(errors.join("; "))
+}
+
+fn unexpected(address: &str, answer: &client::Answer) -> String {
+    format!("{address} returned {}: {}", answer.status, answer.excerpt())
 }
 
 /// Returns an error if `answer` shows that the server rejected the caller's credentials or

@@ -11,6 +11,7 @@ use clap::Args;
 use http_body_util::{BodyExt, Empty};
 use hyper::body::{Body, Bytes, Incoming};
 use hyper::{Request, Response};
+use serde::Deserialize;
 use std::convert::Infallible;
 use std::fmt::Display;
 use std::fs::File;
@@ -18,11 +19,13 @@ use std::io::{self, Read, Write};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use tepui_api::error::ErrorCode;
 use tepui_api::schedulers::named_volumes::NamedVolume;
 use tepui_core::ids::AgentId;
 use tepui_http::Link;
 use tepui_process::http::client::Expect;
 use tepui_process::http::records::Records;
+use tepui_process::net::find::Masters;
 use tepui_process::net::socket::TcpTimeouts;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
@@ -37,6 +40,10 @@ const REASON_BYTES_MAX: usize = 64 << 10;
 /// task slightly before the agent has finished.
 const SETTLING: Duration = Duration::from_secs(15);
 const PAUSE: Duration = Duration::from_millis(200);
+
+/// How long a request is repeated while the scheduler or the masters elect a leader.
+pub const ELECTION: Duration = Duration::from_secs(30);
+pub const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// The idle timeout while downloading an archive.
 const STALL: Duration = Duration::from_secs(120);
@@ -104,14 +111,24 @@ impl Endpoint {
         path: String,
     ) -> Result<Endpoint, Failure> {
         let masters = session.target.masters.parse().map_err(Failure::usage)?;
+        (service.runtime).block_on(Endpoint::find(&masters, agent_id, place, path))
+    }
+
+    async fn find(
+        masters: &Masters,
+        agent_id: &str,
+        place: &str,
+        path: String,
+    ) -> Result<Endpoint, Failure> {
         let agent_id = AgentId::new(agent_id).map_err(|why| failed(why.to_string()))?;
-        let address = service.runtime.block_on(find_agent(&masters, &agent_id));
-        let address = address.map_err(|why| failed(format!("cannot reach {place}: {why}")))?;
-        Ok(Endpoint { address, path })
+        match find_agent(masters, &agent_id).await {
+            Ok(address) => Ok(Endpoint { address, path }),
+            Err(why) => Err(unavailable(format!("cannot reach {place}: {why}"))),
+        }
     }
 
     fn broken(&self, why: impl Display) -> Failure {
-        failed(format!("the transfer with {} failed: {why}", self.address))
+        unavailable(format!("the transfer with {} failed: {why}", self.address))
     }
 
     async fn send<B>(&self, method: &str, body: B) -> Result<Response<Incoming>, Failure>
@@ -223,6 +240,51 @@ impl Endpoint {
             }
         };
         self.settled(put).await.map(drop)
+    }
+}
+
+/// A failure that another attempt may not have.
+fn unavailable(message: String) -> Failure {
+    Failure {
+        cause: Some(ErrorCode::Unavailable),
+        ..failed(message)
+    }
+}
+
+/// Where an operation expects a file.
+#[derive(Deserialize)]
+pub struct Upload {
+    host: String,
+    path: String,
+}
+
+impl Upload {
+    /// Finds the agent and sends it the file. Both need a leading master, which checks the caller's
+    /// token, so this starts again for as long as an election may take.
+    pub async fn send(
+        &self,
+        masters: &Masters,
+        agent_id: &str,
+        file: &Path,
+    ) -> Result<(), Failure> {
+        let attempt = async || {
+            let target = Endpoint::find(masters, agent_id, &self.host, self.path.clone()).await?;
+            target.fill(&Origin::File(file)).await
+        };
+        let mut end = None;
+        loop {
+            let Err(why) = attempt().await else {
+                return Ok(());
+            };
+            let is_transient = matches!(
+                why.cause,
+                Some(ErrorCode::Unavailable | ErrorCode::NoLeader)
+            );
+            if !is_transient || Instant::now() > *end.get_or_insert(Instant::now() + ELECTION) {
+                return Err(why);
+            }
+            sleep(RETRY_PAUSE).await;
+        }
     }
 }
 
@@ -367,4 +429,72 @@ pub fn save_to_file(
     };
     finish().map_err(unwritable)?;
     session.say(format_args!("{}: {}", path.display(), bytes(size)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+    use std::sync::{Arc, Mutex};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    /// Plays a master and its agent `S1`. The first requests that start with `failing` get
+    /// `statuses`, of which 0 closes the connection. Returns the address and all requests.
+    async fn cluster(failing: &'static str, statuses: &[u16]) -> (Masters, Arc<Mutex<String>>) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let requests = Arc::new(Mutex::new(String::new()));
+        let (seen, mut statuses) = (requests.clone(), statuses.to_vec());
+        let agent = json!({"id": "S1", "hostname": "127.0.0.1", "port": address.port()});
+        let body = json!({"id": "S1", "slaves": [agent]}).to_string();
+        tokio::spawn(async move {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                let mut request = String::new();
+                while !request.ends_with("\r\n\r\n")
+                    || request.starts_with("PUT") && !request.ends_with("\r\n0\r\n\r\n")
+                {
+                    request.push(char::from(stream.read_u8().await.unwrap()));
+                }
+                seen.lock().unwrap().push_str(&request);
+                let fails = request.starts_with(failing);
+                let (status, body) = match statuses.pop_if(|_| fails) {
+                    Some(0) => continue,
+                    Some(status) => (status, "no"),
+                    None => (200, &*body),
+                };
+                let head = format!("HTTP/1.1 {status} X\r\nConnection: close\r\n\r\n");
+                let _ = stream.write_all((head + body).as_bytes()).await;
+            }
+        });
+        (address.to_string().parse().unwrap(), requests)
+    }
+
+    /// Returns the result of an upload, and how often the file has arrived.
+    async fn upload(failing: &'static str, statuses: &[u16]) -> (Result<(), String>, usize) {
+        let (masters, requests) = cluster(failing, statuses).await;
+        let mut file = tempfile::NamedTempFile::new().unwrap();
+        file.write_all(b"the archive").unwrap();
+        let upload = Upload {
+            host: String::from("host1"),
+            path: String::from("/volumes/import"),
+        };
+        let result = upload.send(&masters, "S1", file.path()).await;
+        let count = requests.lock().unwrap().matches("the archive").count();
+        (result.map_err(|why| why.message), count)
+    }
+
+    #[tokio::test]
+    async fn an_upload_outlasts_an_election() {
+        assert_eq!(upload("GET /slaves", &[503]).await, (Ok(()), 1));
+        assert_eq!(upload("GET /state", &[503]).await, (Ok(()), 1));
+        assert_eq!(upload("PUT", &[0]).await, (Ok(()), 2));
+    }
+
+    #[tokio::test]
+    async fn a_refused_upload_is_not_repeated() {
+        let (result, count) = upload("PUT", &[400]).await;
+        assert!(result.unwrap_err().contains("returned 400"));
+        assert_eq!(count, 1);
+    }
 }

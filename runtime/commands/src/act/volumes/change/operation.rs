@@ -1,7 +1,7 @@
 //! The subcommands that start an operation in the scheduler, and watch it.
 
 use super::super::backups::Backups;
-use super::super::transfer::{Endpoint, Origin, check_archive, check_import, spool};
+use super::super::transfer::{ELECTION, RETRY_PAUSE, Upload, check_archive, check_import, spool};
 use super::super::{named, one};
 use super::client_side::Cleanup;
 use super::waiter::Waiter;
@@ -27,9 +27,6 @@ use tepui_api::schedulers::named_volumes::group_of;
 use tepui_api::time::span;
 use tepui_api::view::OperationRow;
 use tepui_core::procedure::{Kind, Outcome, Phase, ProcedureId};
-
-/// How long a request is repeated while the scheduler or the masters elect a leader.
-const ELECTION: Duration = Duration::from_secs(30);
 
 /// The timeout for renewing an upload's lease. A request to a dead leader must not use the lease
 /// up.
@@ -117,12 +114,6 @@ struct Details {
     agent_id: String,
     backup_id: Option<String>,
     upload: Option<Upload>,
-}
-
-#[derive(Deserialize)]
-struct Upload {
-    host: String,
-    path: String,
 }
 
 impl<'a> Order<'a> {
@@ -406,7 +397,7 @@ impl Changer<'_, '_, '_> {
                 let advice = "The operation may have started: see `tepui operations`";
                 return Err(advised(&why, advice));
             }
-            self.session.around.world.sleep(Duration::from_secs(1));
+            self.session.around.world.sleep(RETRY_PAUSE);
         }
     }
 
@@ -472,13 +463,13 @@ impl Changer<'_, '_, '_> {
         })?;
         let target = self.details(id).and_then(|details| {
             let ended = || failed("the operation no longer waits for the upload");
-            let Upload { host, path } = details.upload.ok_or_else(ended)?;
-            Endpoint::at(self.session, &self.service, &details.agent_id, &host, path)
+            let masters = (self.session.target.masters.parse()).map_err(Failure::usage)?;
+            Ok((masters, details.agent_id, details.upload.ok_or_else(ended)?))
         });
-        let target = target.map_err(|why| follower.abandon(self.session, &why))?;
-        let origin = Origin::File(file);
+        let (masters, agent_id, upload) =
+            target.map_err(|why| follower.abandon(self.session, &why))?;
         let usual = std::mem::replace(&mut self.session.timeout, RENEW_TIMEOUT);
-        let work = pin!(target.fill(&origin));
+        let work = pin!(upload.send(&masters, &agent_id, file));
         let uploaded = follower.upload(self.session, &mut self.service, work);
         self.session.timeout = usual;
         uploaded
