@@ -21,7 +21,7 @@ pub enum Unmountable {
     NoDirectory,
     #[error(
         "the volume {0} does not exist, or this scheduler may not use it: add it to the volumes \
-         of its group, and deploy that group first"
+         of its group, and deploy that group first. If it was renamed, mount the new name instead"
     )]
     Unknown(String),
     #[error("the volumes {0} and {1} are on different hosts: move one of them to the other's host")]

@@ -37,7 +37,8 @@ fn gpus_that_a_job_cannot_get_are_no_error() {
 #[test]
 fn a_named_volume_is_read_in_both_forms() {
     let short = json!([{ "volume": "/shop/data", "path": "/data", "readOnly": true }]);
-    let (job, _) = crate::job(&job_with("volumes", short), Wall(0)).unwrap();
+    let (job, hints) = crate::job(&job_with("volumes", short), Wall(0)).unwrap();
+    assert_eq!(hints.concat(), "");
     let mount = tepui_workload::Mount {
         volume: "/shop/data".into(),
         container_path: "/data".into(),
@@ -49,7 +50,8 @@ fn a_named_volume_is_read_in_both_forms() {
     assert_eq!(volumes[0]["external"]["name"], "/shop/data");
     // Without a type and an image, such a container is otherwise ignored.
     let long = job_with("container", json!({ "volumes": volumes }));
-    assert_eq!(crate::job(&long, Wall(0)).unwrap().0, job);
+    let (same, hints) = crate::job(&long, Wall(0)).unwrap();
+    assert_eq!((same, hints.concat()), (job, String::new()));
 }
 
 #[test]

@@ -240,6 +240,27 @@ fn a_single_host_is_reported_until_another_joins() {
 }
 
 #[test]
+fn the_lack_of_a_host_is_not_reported_once_the_host_with_the_backup_is_back() {
+    let mut site = Site::with(&["b"]);
+    site.host.disconnect(1);
+    site.run(90);
+    assert!(site.warning().contains("no other host can store it"));
+    site.host.machines[1].away = None;
+    site.run(30);
+    assert_eq!((site.attempts, site.warning()), (1, String::new()));
+}
+
+#[test]
+fn a_warning_names_the_backup_of_the_previous_volume() {
+    let mut site = Site::with(&["b"]);
+    site.is_failing = true;
+    site.host.restore("/db", &super::hosts::agent_id());
+    site.run(60);
+    let warning = site.warning();
+    assert!(warning.contains("is from before its volume"), "{warning}");
+}
+
+#[test]
 fn backups_outlive_their_app_and_a_rescue_until_they_are_wiped() {
     let mut site = Site::with(&["b"]);
     let saved = site.host.bench.entries.clone();

@@ -154,7 +154,8 @@ impl Pool {
             None => findings.sentence(self.agents.iter().len().saturating_sub(agents_max)),
             Some(agent_id) => match self.agent(agent_id) {
                 Some(agent) => format!(
-                    "It can run only on {}, which has its named volumes. {}",
+                    "It can run only on {}, which has its named volumes. {} If this lasts, `tepui \
+                     agents` shows whether that agent is disconnected or drained.",
                     agent.hostname,
                     findings.sentence(0)
                 ),

@@ -368,17 +368,27 @@ impl Read for Source {
     }
 }
 
-/// Forwards the request body to the thread that reads the archive. If the body is interrupted or
-/// stalls, the reader sees the end of its input, and rejects the archive as truncated.
-async fn receive(mut body: Body, chunks: mpsc::Sender<Bytes>) {
-    while let Ok(Some(Ok(frame))) = timeout(STALL, body.frame()).await {
-        let chunk = frame.into_data().unwrap_or_default();
-        if chunks.send(chunk).await.is_err() {
-            // Closing with unread bytes resets the connection, and the response could be lost.
-            let rest = async { while let Some(Ok(_)) = body.frame().await {} };
-            return drop(timeout(LINGER, rest).await);
+/// Forwards a body to the thread that reads the archive, for as long as that reads. Returns false
+/// if the body is interrupted or stalls. The reader then rejects the archive as truncated.
+async fn receive(body: &mut Body, chunks: mpsc::Sender<Bytes>) -> bool {
+    loop {
+        let frame = tokio::select! {
+            () = chunks.closed() => return true,
+            frame = timeout(STALL, body.frame()) => frame,
+        };
+        match frame {
+            Ok(Some(Ok(frame))) => drop(chunks.send(frame.into_data().unwrap_or_default()).await),
+            Ok(None) => return true,
+            Ok(Some(Err(_))) | Err(_) => return false,
         }
     }
+}
+
+/// Reads the rest of a rejected archive. Closing with unread bytes resets the connection, and the
+/// response could be lost.
+async fn linger(mut body: Body) {
+    let rest = async { while let Some(Ok(_)) = body.frame().await {} };
+    let _ = timeout(LINGER, rest).await;
 }
 
 pub(super) async fn fill(
@@ -403,14 +413,21 @@ async fn upload(
     agent: &AgentHttp,
     caller: &Caller,
     asked: &Parameters,
-    body: Body,
+    mut body: Body,
     format: Format,
 ) -> Answered {
     let (sender, chunks) = mpsc::channel(CHUNKS_MAX);
-    tepui_spawn::spawn(receive(body, sender));
-    let filling = Filling::begin(agent, caller, asked).await?;
-    let is_trusted = caller.rights().is_admin();
-    filling.complete(agent, chunks, format, is_trusted).await?;
+    let filled = async move {
+        let filling = Filling::begin(agent, caller, asked).await?;
+        let is_trusted = caller.rights().is_admin();
+        filling.complete(agent, chunks, format, is_trusted).await
+    };
+    let (_, filled) = tokio::join!(receive(&mut body, sender), filled);
+    // Deleting a partial copy can take longer than `LINGER`, so that begins only now.
+    if filled.is_err() {
+        tepui_spawn::spawn(linger(body));
+    }
+    filled?;
     Ok(StatusCode::OK.into_response())
 }
 
@@ -486,9 +503,13 @@ impl Filling {
             return Err(text(StatusCode::GONE, "the volume was destroyed"));
         }
         let directories = agent.directories();
+        let containers = agent.executors.clone();
         let committed = on_thread(move || {
             watch.check()?;
             staged.commit()?;
+            for one in &stored {
+                containers.forget_usage(one.directory());
+            }
             // The check also records in the ledger that the volumes now have directories.
             check_present(&directories, &stored)
         });

@@ -56,7 +56,7 @@ pub fn add_hints(posted: &Value, job: &Job, defaults: &Defaults, hints: &mut Hin
         return;
     };
     let volumes_given = given["volumes"].as_array().map_or(0, Vec::len);
-    if volumes_given > container.volumes.len() + job.secrets.files.len() {
+    if volumes_given > container.volumes.len() + container.mounts.len() + job.secrets.files.len() {
         say("a volume without hostPath is ignored: the files there end with the container");
     }
     if matches!(job.network, Network::Bridge | Network::None)

@@ -6,7 +6,7 @@ use crate::api::{
     Availability, Backup, BackupCommand, BackupCopy, BackupLabel, BackupOrigin, CopyFailure, Error,
     Event,
 };
-use crate::definition::PathId;
+use crate::definition::{BackupPolicy, PathId};
 use crate::keys::{self, BACKUP_SCHEDULE};
 use alloc::format;
 use alloc::string::ToString;
@@ -27,7 +27,8 @@ const RETRY_MAX: Duration = Duration::from_secs(1800);
 const HOST_WAIT: Duration = Duration::from_secs(10);
 
 const NO_HOST: &str = "no other host can store it. A backup needs an upgraded agent on another \
-                       host, with free disk space";
+                       host, with free disk space, and with a host name that the scheduler can \
+                       resolve";
 
 impl Volumes {
     /// Gives a schedule to each attached volume whose app has a policy, and removes those that are
@@ -153,9 +154,14 @@ impl Volumes {
                 return false;
             }
         }
+        !self.has_current_backup(key, policy, now)
+    }
+
+    /// Whether the current period has a scheduled backup that is not known to be lost.
+    pub(super) fn has_current_backup(&self, key: &str, policy: &BackupPolicy, now: Wall) -> bool {
         let backups = &self.backups;
         let period = policy.period_of(now);
-        !backups.of_volume(key).any(|backup| {
+        backups.of_volume(key).any(|backup| {
             let is_lost = matches!(
                 backups.stores.availability(backup),
                 Availability::Unreachable | Availability::Missing

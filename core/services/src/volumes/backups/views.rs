@@ -192,13 +192,23 @@ impl Volumes {
         let is_too_old = elapsed(reference, now) > limit;
         let since = match &schedule.failure {
             _ if is_too_old => after(reference, limit),
+            // The host with the period's backup has returned, so no attempt will clear the failure.
+            Some(failure) if failure.attempts == 0 && self.has_current_backup(key, policy, now) => {
+                return None;
+            }
             Some(failure) if !(1..FAILURES_FOR_WARNING).contains(&failure.attempts) => failure.at,
             _ => return None,
         };
         let mut text = match last {
             Some(at) if is_too_old => format!("Its last backup, of {}, is too old.", Version(at)),
             Some(at) => format!("Its last backup is of {}.", Version(at)),
-            None => String::from("It has no backup that can be restored."),
+            None => match self.backup_for_restore(&app, key, apps) {
+                Some(earlier) if self.availability(earlier) == Availability::Available => format!(
+                    "Its last backup, of {}, is from before its volume was moved or replaced.",
+                    Version(earlier.label.taken_at)
+                ),
+                _ => String::from("It has no backup that can be restored."),
+            },
         };
         if let Some(failure) = &schedule.failure {
             let why = failure.why.trim_end_matches('.');

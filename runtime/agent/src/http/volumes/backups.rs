@@ -227,7 +227,7 @@ async fn fetch(
         wait: Duration::from_secs(order.wait_seconds.into()),
         when_not_ready: StatusCode::BAD_GATEWAY,
     };
-    let archive = redemption.send().await?;
+    let mut archive = redemption.send().await?;
     let (sender, chunks) = mpsc::channel(CHUNKS_MAX);
     let store = BackupStore::new(agent.work_dir.root());
     let stored = on_thread(move || {
@@ -236,9 +236,10 @@ async fn fetch(
         store.receive(&id, &order.label, Source { chunks, rest })
     });
     // If the scheduler disconnects, this future is dropped, and the archive is incomplete.
-    receive(archive, sender).await;
+    let is_whole = receive(&mut archive, sender).await;
     match stored.await.map_err(|_| ending())? {
         Ok(bytes) => Ok(json(&json!({ "bytes": bytes }), None)),
+        Err(_) if !is_whole => Err(redemption.broken()),
         Err(error) if error.kind() == io::ErrorKind::InvalidData => {
             Err(text(StatusCode::BAD_GATEWAY, error.to_string()))
         }
@@ -258,6 +259,12 @@ pub(super) struct Redemption<'a> {
 }
 
 impl Redemption<'_> {
+    /// The error if the archive has not arrived in full.
+    pub(super) fn broken(&self) -> Response {
+        let why = format!("the connection to {} broke during the copy", self.source);
+        text(StatusCode::BAD_GATEWAY, why)
+    }
+
     /// Presents the ticket, and returns the body with the archive.
     pub(super) async fn send(&self) -> Result<Body, Response> {
         let address = self.source;

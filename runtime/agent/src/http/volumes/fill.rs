@@ -106,13 +106,16 @@ pub(super) async fn fetch(
         wait: SOURCE_TIMEOUT,
         when_not_ready: StatusCode::SERVICE_UNAVAILABLE,
     };
-    let archive = redemption.send().await?;
+    let mut archive = redemption.send().await?;
     // A scheduler cannot grant more than it has.
     let is_trusted = order.keeps_set_id && caller.rights().is_admin();
     let (sender, chunks) = mpsc::channel(CHUNKS_MAX);
     // If the scheduler disconnects, both futures are dropped, and the archive is incomplete.
     let completed = filling.complete(&agent, chunks, Format::Saved, is_trusted);
-    let ((), completed) = tokio::join!(receive(archive, sender), completed);
+    let (is_whole, completed) = tokio::join!(receive(&mut archive, sender), completed);
+    if completed.is_err() && !is_whole {
+        return Err(redemption.broken());
+    }
     completed?;
     Ok(json(&json!({}), None))
 }

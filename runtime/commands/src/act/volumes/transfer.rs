@@ -1,7 +1,7 @@
 //! Copies archives of volumes from and to agents.
 
 use super::Volume;
-use crate::act::service::{Service, failed, refusal, whole};
+use crate::act::service::{Service, advised, failed, refusal, whole};
 use crate::agents::find_agent;
 use crate::exec::signals::EndSignals;
 use crate::failure::{Failure, code};
@@ -290,12 +290,19 @@ impl Upload {
 
 /// Rejects a file that is obviously not a saved volume. The agent validates the rest.
 pub fn check_archive(path: &Path) -> Result<(), Failure> {
-    check_tar(path, &COMPRESSIONS, "restore")
+    const ADVICE: &str = "Use `tepui volumes import` for a file that `tepui volumes save` or \
+                          `save-backup` has not written";
+    let header = read_header(path)?;
+    if header.starts_with(b"./") && is_tar(&header) {
+        let why = failed(format!("{} is an ordinary tar file", path.display()));
+        return Err(advised(&why, ADVICE));
+    }
+    check_compression(path, &header, &COMPRESSIONS, "restore").map_err(|why| advised(&why, ADVICE))
 }
 
 /// Rejects a file in a format that agents cannot import. They unpack gzip and zstd.
 pub fn check_import(path: &Path) -> Result<(), Failure> {
-    check_tar(path, &COMPRESSIONS[2..], "import")
+    check_compression(path, &read_header(path)?, &COMPRESSIONS[2..], "import")
 }
 
 /// Copies standard input to a temporary file, because an upload may have to start again.
@@ -314,7 +321,7 @@ pub fn spool() -> Result<tempfile::NamedTempFile, Failure> {
     })
 }
 
-fn check_tar(path: &Path, refused: &[(&[u8], &str)], verb: &str) -> Result<(), Failure> {
+fn read_header(path: &Path) -> Result<Vec<u8>, Failure> {
     let shown = path.display();
     let cannot_read = |error| unreadable(path, &error);
     // Require a regular file, not a pipe, because the upload rereads it if the agent is not ready
@@ -325,8 +332,22 @@ fn check_tar(path: &Path, refused: &[(&[u8], &str)], verb: &str) -> Result<(), F
     let mut header = Vec::new();
     let mut file = File::open(path).map_err(cannot_read)?.take(HEADER_BYTES);
     file.read_to_end(&mut header).map_err(cannot_read)?;
+    Ok(header)
+}
+
+fn is_tar(header: &[u8]) -> bool {
+    header.get(USTAR) == Some(b"ustar")
+}
+
+fn check_compression(
+    path: &Path,
+    header: &[u8],
+    refused: &[(&[u8], &str)],
+    verb: &str,
+) -> Result<(), Failure> {
+    let shown = path.display();
     // Check for tar first: it starts with a file name, which could look like any magic bytes.
-    if header.get(USTAR) == Some(b"ustar") {
+    if is_tar(header) {
         return Ok(());
     }
     match refused.iter().find(|(start, _)| header.starts_with(start)) {
@@ -489,6 +510,20 @@ mod tests {
         assert_eq!(upload("GET /slaves", &[503]).await, (Ok(()), 1));
         assert_eq!(upload("GET /state", &[503]).await, (Ok(()), 1));
         assert_eq!(upload("PUT", &[0]).await, (Ok(()), 2));
+    }
+
+    #[test]
+    fn a_restore_from_an_ordinary_tar_file_suggests_an_import() {
+        let mut ordinary = [0; 512];
+        ordinary[..2].copy_from_slice(b"./");
+        ordinary[USTAR].copy_from_slice(b"ustar");
+        for start in [&ordinary[..], b"\x1f\x8b"] {
+            let mut file = tempfile::NamedTempFile::new().unwrap();
+            file.write_all(start).unwrap();
+            let why = check_archive(file.path()).unwrap_err().message;
+            assert!(why.contains("`tepui volumes import`"), "{why}");
+            assert!(check_import(file.path()).is_ok());
+        }
     }
 
     #[tokio::test]
