@@ -213,12 +213,32 @@ impl AgentNode {
             return Some((Reason::AgentUnknown, "the task is meant for another agent"));
         } else if tasks.iter().any(is_missing) {
             "the agent has no such reservation or volume"
+        } else if tasks
+            .iter()
+            .any(|task| self.may_still_be_used(&task.resources))
+        {
+            "a task of a removed framework is still stopping, and may use the volume"
         } else if self.full {
             "the agent has too little free space on its disk to start tasks"
         } else {
             return None;
         };
         Some((Reason::ResourcesUnknown, why))
+    }
+
+    /// Whether a torn-down framework may still write to an exclusive volume in `resources`. The
+    /// master offers such volumes at once, and the agent no longer knows which task had which.
+    fn may_still_be_used(&self, resources: &Resources) -> bool {
+        let mut volumes = resources.iter().map(|item| &item.kind);
+        volumes.any(|kind| {
+            let mut frameworks = self.checkpoint.frameworks.values();
+            let could_use = |info: &Arc<FrameworkInfo>| {
+                (info.roles.iter()).any(|role| kind.is_allocatable_to(role))
+            };
+            kind.volume().is_some()
+                && !kind.shared
+                && frameworks.any(|one| one.torn_down && one.info.as_ref().is_some_and(could_use))
+        })
     }
 
     /// The executor for these tasks, and whether it is the agent's own command executor.

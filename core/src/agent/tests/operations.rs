@@ -3,7 +3,7 @@
 
 use super::bench::*;
 use crate::agent::{Effect, Fatal, Input, LostMaster, Notice, OPERATIONS_MAX, Probe, Recovered};
-use crate::ids::{OperationId, OperationUuid, Peer};
+use crate::ids::{FrameworkId, OperationId, OperationUuid, Peer};
 use crate::message::agent::{OperationReport, ToAgent, ToMaster};
 use crate::model::{OperationState, Reason, ResourceOperation, TaskInfo, TaskState};
 use crate::resources::{Disk, Reservation, ReservationType, Resources, Role, Volume};
@@ -126,6 +126,38 @@ fn reservations_and_volumes_outlive_the_agents_process() {
     assert!(bench.node.total().contains(&volume(20)));
     let kept = volume(20).checked_add(&reserved("disk:30")).unwrap();
     assert_eq!(told(&mut bench), (kept, 1));
+}
+
+#[test]
+fn no_task_starts_on_a_volume_while_a_torn_down_framework_of_its_role_is_stopping() {
+    let (mut bench, master) = Bench::registered();
+    operate(&mut bench, master, 1, reserve("disk:50"));
+    let volumes = volume(50);
+    operate(&mut bench, master, 2, ResourceOperation::Create { volumes });
+    let run = |bench: &mut Bench, id: &str, name: &str| {
+        let mut framework = Arc::unwrap_or_clone(framework(true));
+        framework.id = Some(FrameworkId::new(id).unwrap());
+        framework.roles = alloc::vec![Role::new("web").unwrap()];
+        let mut task = Arc::unwrap_or_clone(command_task(name));
+        task.resources = task.resources.checked_add(&volume(50)).unwrap();
+        let message = ToAgent::Run {
+            framework: Arc::new(framework),
+            tasks: alloc::vec![Arc::new(task)],
+            group: false,
+        };
+        bench.master(master, message)
+    };
+    let framework_id = framework_id();
+    assert_eq!(launches(&run(&mut bench, framework_id.as_str(), "old")), 1);
+    let container = bench.container("old");
+    bench.subscribe("old");
+    bench.master(master, ToAgent::ShutdownFramework { framework_id });
+
+    let said = run(&mut bench, "next", "early");
+    assert_eq!(launches(&said), 0);
+    assert_eq!(states(&said), [TaskState::Dropped]);
+    bench.exited(&container, Some(0));
+    assert_eq!(launches(&run(&mut bench, "next", "late")), 1);
 }
 
 #[test]

@@ -262,6 +262,10 @@ impl Services {
 
     /// Checks that no two tasks of apps write to a named volume unless both allow that.
     pub(super) fn check_writers(&self) -> Result<(), String> {
+        // Records from a backup can list a task that has ended, beside its adopted successor.
+        if !self.shared.is_reconciled {
+            return Ok(());
+        }
         let named = &self.shared.named;
         for name in named.mounted_names() {
             let mut tasks: Vec<(&TaskId, &MountingTask)> =

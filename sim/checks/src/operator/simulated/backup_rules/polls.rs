@@ -326,7 +326,8 @@ fn check_newest(volume: &Volume, lists: &Lists) -> Verdict {
     let app = &volume.view.definition.app.id;
     let newest_of = |key: &str| {
         let labels = lists.of_volume(key).map(|one| one.backup.label.clone());
-        labels.max_by_key(|label| label.serial)
+        // A backup that a leader has not recorded can have the serial of the next one.
+        labels.max_by_key(|label| (label.serial, label.taken_at))
     };
     let mut expected = newest_of(key);
     let instances = lists

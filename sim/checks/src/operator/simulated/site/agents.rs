@@ -244,8 +244,7 @@ impl SiteOperator {
         };
         let is_ordered =
             services(cx).is_some_and(|one| one.transfers().iter().any(|own| **own == *transfer));
-        let is_gone = (cx.leading_master())
-            .is_none_or(|one| one.registry().gone().contains_key(&user.agent_id));
+        let is_gone = (cx.leading_master()).is_none_or(|one| !is_known(one, &user.agent_id));
         let is_unknown = is_gone
             || self.rescued_at.is_some()
             || (self.was_torn_down && matches!(owner_of_key(key), Owner::App(_)))
