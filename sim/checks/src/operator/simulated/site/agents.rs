@@ -1,6 +1,7 @@
 //! Makes the calls of the scheduler's [`AgentJobs`] to simulated agents, which copy real rows.
 
 use super::super::agents::{CallResult, SCHEDULER, failure};
+use super::host_work::is_known;
 use super::rows::{Content, RowSet};
 use super::tracked::Trouble;
 use super::view::{key_of, owner_of, owner_of_key};

@@ -163,7 +163,11 @@ impl SiteOperator {
                 RULES,
                 format!("{unconfirmed:?} start empty without an order"),
             )),
-            Ok(Reply::Changed(changed)) if changed.data != *data => {
+            // A conversion that is being undone may end between the two requests.
+            Ok(Reply::Changed(changed))
+                if changed.data != *data
+                    && !decision.operations.iter().any(|one| one.is_unsettled) =>
+            {
                 Err((PREVIEWS, format!("{data:?} has become {:?}", changed.data)))
             }
             Ok(_) if decision.after != *file => {

@@ -7,15 +7,16 @@ use super::agents::FOREIGN_BACKUP;
 use super::has_volume;
 use super::host_work::is_movable;
 use super::tasks::Running;
-use super::tracked::Harm;
+use super::tracked::{Harm, Tracked};
 use super::view::{BACKUP_EVERY, owner_of, owner_of_key, short_name, spec_of};
-use super::{Context, LOOK_EVERY, SiteOperator};
+use super::{Context, LOOK_EVERY, QUIET_FOR, SiteOperator};
 use crate::operator::model::{CopyRow, CopyState, Owner, SiteView, Storage, Verdict, Work};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tepui_core::ids::AgentId;
 use tepui_core::procedure::Phase;
 use tepui_core::resources::Scalar;
+use tepui_core::time::Wall;
 use tepui_services::{AgentCall, AgentRequest, PathId, Retention, Services, VolumeState};
 
 /// The scheduler finds a host for backups within this time after its return.
@@ -204,6 +205,22 @@ impl SiteOperator {
             && self.is_usable(cx, &Owner::App(name.into()), site)
     }
 
+    /// Notes each operation that waits for an app which cannot run, whatever the operation does.
+    pub(super) fn excuse_blocked_starts(&mut self, cx: &Context<'_>, site: &SiteView) {
+        let is_blocked = |one: &&Tracked| {
+            let mut apps = one.volumes.stopped_apps.iter();
+            one.phase == Some(Phase::Starting)
+                && one.phase_since + QUIET_FOR < cx.now()
+                && apps
+                    .any(|app| site.deployments.contains_key(app) || !self.can_run(cx, app, site))
+        };
+        let blocked = self.running().filter(is_blocked);
+        for id in Vec::from_iter(blocked.map(|one| one.order.id.clone())) {
+            let one = self.operations.get_mut(&id).expect("it runs");
+            one.volumes.is_touched = true;
+        }
+    }
+
     /// Whether another app writes to a volume that this one needs. A forced change leaves such
     /// outdated tasks running if it cancels their app's deployment.
     fn awaits_outdated_writer(&self, name: &str, site: &SiteView) -> bool {
@@ -390,9 +407,16 @@ impl SiteOperator {
             let since = own.unsteady_at.max(own.marked_at);
             other != host && (since < Duration::from_secs(3) || since + FOUND_WITHIN < now)
         });
-        let mut files = self.agents.files.values();
-        let is_covered = files
-            .any(|file| *file.stored.label.volume == *key && now < file.made_at + BACKUP_EVERY);
+        // After a jump of the clock, an earlier backup may be of this period or the next one.
+        let period = BACKUP_EVERY.as_millis() as i64;
+        let is_near = |at: Wall| {
+            (cx.leader_now())
+                .is_some_and(|own| (-period..2 * period).contains(&(at.0 - own.wall.0)))
+        };
+        let files = self.agents.files.values();
+        let mut own = files.filter(|file| *file.stored.label.volume == *key);
+        let is_covered = own
+            .any(|file| now < file.made_at + BACKUP_EVERY || is_near(file.stored.label.taken_at));
         is_active && has_target && !is_covered
     }
 
@@ -417,13 +441,17 @@ impl SiteOperator {
         let now = cx.now();
         let mut due = Vec::new();
         let deletions = leader.pending_deletions();
+        // Until the masters give a host up, its tasks seem to run.
+        let mut hosts = self.weather.hosts.keys();
+        let has_silent_host = !hosts.all(|host| self.weather.is_certain(host, now));
         // Tasks do not record which copy they mount.
         let may_be_mounted = |key: &str| {
             let mut used = self.processes.values().flat_map(Running::keys);
-            used.any(|own| {
-                owner_of_key(own) == owner_of_key(key)
-                    && (own == key || !self.directory.open.contains_key(own))
-            })
+            has_silent_host
+                || used.any(|own| {
+                    owner_of_key(own) == owner_of_key(key)
+                        && (own == key || !self.directory.open.contains_key(own))
+                })
         };
         let is_unneeded = |key: &str, host: &str| {
             self.weather.is_in_service(host, now)
@@ -448,6 +476,7 @@ impl SiteOperator {
             if one.volumes.plan.is_some()
                 && one.is_running()
                 && !one.is_void
+                && !one.volumes.has_outdated_reports
                 && !matches!(one.phase, Some(Phase::Starting | Phase::Undoing))
                 && needed.any(|own| self.weather.is_lost(own, now))
             {
@@ -519,7 +548,8 @@ impl SiteOperator {
                 let why = id
                     .zip(cx.leader_now())
                     .and_then(|(id, now)| leader.why(now, &id));
-                let why = why.unwrap_or_default();
+                let home = subject.as_ref().and_then(|owner| site.home(owner));
+                let why = why.unwrap_or_else(|| format!("Its volume is {home:?}."));
                 return Err((
                     invariant,
                     format!("{duty:?} has been possible for {waited:?}. {why}"),

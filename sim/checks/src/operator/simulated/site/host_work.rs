@@ -270,7 +270,7 @@ impl SiteOperator {
             return false;
         }
         let weather = &self.weather;
-        let is_certain = |name: &String| weather.is_steady(name, now) || weather.is_lost(name, now);
+        let is_certain = |name: &String| weather.is_certain(name, now);
         let is_rival = |one: &Tracked| {
             one.host_work.is_some()
                 && one.order.id != order.id
@@ -355,7 +355,7 @@ impl SiteOperator {
         };
         let is_certain = |name: &String| match one.hosts.contains(name) {
             true => weather.is_steady(name, now),
-            false => weather.is_steady(name, now) || weather.is_lost(name, now),
+            false => weather.is_certain(name, now),
         };
         let absent_master = weather.absent_master.as_ref();
         // The leader may remove itself, and a random fault may have set its successor's clock.

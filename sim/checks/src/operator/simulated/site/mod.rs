@@ -255,6 +255,7 @@ impl SiteOperator {
                 self.directory.check(site)?;
             }
         }
+        self.excuse_blocked_starts(cx, site);
         self.check_duties(cx, leader, site)
     }
 
@@ -455,6 +456,7 @@ impl Users for SiteOperator {
             _ => {
                 // The order has what the masters reported before the fault.
                 one.spoil();
+                one.volumes.has_outdated_reports = true;
                 self.wake_after(cx, Duration::from_secs(1), Wake::Repeat(Box::new(call)));
             }
         }
@@ -542,6 +544,11 @@ impl Users for SiteOperator {
 
     fn on_healed(&mut self, cx: &mut Context<'_>) {
         self.stage = Stage::Repairing(cx.now());
+        // The healing starts them.
+        let stopped = self.weather.hosts.iter().filter(|(_, one)| !one.is_running);
+        for host in Vec::from_iter(stopped.map(|(name, _)| name.clone())) {
+            self.disturb_host(&host, cx.now());
+        }
     }
 
     fn missing(&self, cx: &Context<'_>) -> Option<String> {

@@ -32,7 +32,10 @@ pub(super) struct VolumeWorkState {
     pub stopped_apps: BTreeSet<String>,
     /// The definitions at its start.
     file: SiteFile,
-    /// Whether an order has scaled one of its apps or killed a task, or one was not ready at first.
+    /// Whether its start was repeated with what the masters had reported before a fault.
+    pub has_outdated_reports: bool,
+    /// Whether an order has scaled one of its apps or killed a task, or one was not ready at first,
+    /// or cannot start for another reason.
     pub is_touched: bool,
     /// Whether it has reached a phase in which it may stop tasks.
     pub may_stop_tasks: bool,

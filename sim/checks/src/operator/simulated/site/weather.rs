@@ -145,6 +145,10 @@ impl Weather {
         self.hosts[host].expected_at + SETTLES_IN / 2 <= now
     }
 
+    pub fn is_certain(&self, host: &str, now: Duration) -> bool {
+        self.is_steady(host, now) || self.is_lost(host, now)
+    }
+
     pub fn are_all_steady(&self, now: Duration) -> bool {
         self.hosts.keys().all(|host| self.is_steady(host, now))
     }
