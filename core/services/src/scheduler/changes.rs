@@ -215,8 +215,9 @@ impl Services {
             }
             Change::Attach { volumes, replace } => {
                 self.procedures.check_attach(volumes)?;
-                // Recreate the app of the volumes if it was removed.
                 let apps = self.apps_for_volumes();
+                (replace.iter()).try_for_each(|key| apps.check_no_job_mounts(key))?;
+                // Recreate the app of the volumes if it was removed.
                 draft.revive(&*self.volumes.check_attach(volumes, replace, apps)?);
             }
         }

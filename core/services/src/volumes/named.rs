@@ -119,6 +119,23 @@ impl<'a> Apps<'a> {
         Ok(())
     }
 
+    /// Refuses to replace the current copy of a named volume under a reachable job, which would
+    /// continue to write to it. The tasks of apps restart on the replacement.
+    pub fn check_no_job_mounts(self, key: &str) -> Result<(), Error> {
+        let Some(name) = named_volume_of(key).map(|id| id.shown()) else {
+            return Ok(());
+        };
+        let is_current = self.named.site(&name).is_some_and(|site| *site.key == *key);
+        let others = self.named.foreign_users(&name);
+        if is_current && others.is_some_and(|users| users.is_complete && users.count > 0) {
+            return Err(volume_error(format!(
+                "A job or command mounts the volume {name}: wait for it, or stop it. `tepui \
+                 volumes` shows it."
+            )));
+        }
+        Ok(())
+    }
+
     /// Refuses to set a named volume aside while a reachable task uses it.
     pub(super) fn check_set_aside(self, id: &PathId, key: &str) -> Result<(), Error> {
         let name = id.shown();

@@ -104,6 +104,28 @@ fn only_a_volume_without_apps_and_tasks_can_be_wiped() {
 }
 
 #[test]
+fn an_earlier_copy_does_not_replace_the_one_that_a_job_mounts() {
+    let mut cluster = Cluster::new();
+    cluster.deploy(shop(&["data"], &[]));
+    let earlier = cluster.key("/shop/data");
+    let set_aside = Request::SetAside(Arc::clone(&earlier));
+    cluster.host.bench.request(set_aside).unwrap();
+    cluster.run(4);
+    let undelete = Change::Attach {
+        volumes: [Arc::clone(&earlier)].into(),
+        replace: [cluster.key("/shop/data")].into(),
+    };
+    cluster.jobs.insert("/shop/data", 1);
+    cluster.run(1);
+    cluster.refuses(undelete.clone(), "A job or command mounts");
+
+    cluster.jobs.clear();
+    cluster.run(1);
+    cluster.deploy(undelete);
+    assert_eq!(cluster.key("/shop/data"), earlier);
+}
+
+#[test]
 fn an_unused_volume_can_be_undeleted_or_set_aside() {
     let mut cluster = Cluster::with_db();
     let key = cluster.key("/shop/data");

@@ -90,10 +90,12 @@ impl SiteOperator {
         for key in Vec::from_iter(gone.map(|(key, _)| key.clone())) {
             cx.probe("site.volume-deleted");
             let is_calm = self.weather.is_calm(cx.now());
-            // The scheduler gives up the tasks on a replaced copy while their host is away.
+            // The scheduler gives up the tasks on a replaced copy while their host is away, and
+            // does not learn of a job that starts just before an order replaces the copy.
             let is_given_up = |user: &Running| {
                 self.rows.wiped.contains(&key)
-                    && user.started < self.weather.hosts[&user.host].unsteady_at
+                    && (user.started < self.weather.hosts[&user.host].unsteady_at
+                        || (user.app.is_none() && self.directory.closed_soon_after(&key, user)))
             };
             if let Some(user) = self
                 .users_of(&key)
@@ -124,7 +126,7 @@ impl SiteOperator {
         }
         let named = leader.named_volumes();
         for copy in &site.copies {
-            let is_needed = |one: &super::tracked::Tracked| {
+            let is_needed = |one: &Tracked| {
                 one.volumes.is_before_swap(one) && one.volumes.pairs.contains_key(&copy.key)
             };
             if copy.state == CopyState::Spare && !self.operations.values().any(is_needed) {

@@ -3,7 +3,7 @@
 use super::super::observe::volume_ids;
 use super::has_volume;
 use super::host_work::is_movable;
-use super::tracked::{STOP_LAG, Tracked, Trouble};
+use super::tracked::{Harm, STOP_LAG, Tracked, Trouble};
 use super::view::{has_health_check, key_of, owner_of, owner_of_key, short_name, spec_of};
 use super::watched::Call;
 use super::{Context, SiteOperator, services};
@@ -73,6 +73,12 @@ pub(super) struct Directory {
 }
 
 impl Directory {
+    /// Whether the volume was closed before the master can have reported its new user.
+    pub fn closed_soon_after(&self, key: &str, user: &Running) -> bool {
+        let closed_at = self.closed_at.get(key);
+        closed_at.is_some_and(|at| *at < user.started + LAUNCH_TAKES)
+    }
+
     /// Compares what agents and other schedulers are told with the definitions.
     pub fn check(&self, site: &SiteView) -> Verdict {
         let mut defined = BTreeSet::new();
@@ -409,6 +415,8 @@ impl SiteOperator {
             if let Some(job) = self.users_of(key).find(|user| user.app.is_none())
                 && job.started + Duration::from_secs(1) < one.phase_since
                 && !one.volumes.is_touched
+                // A paused scheduler acts before it reads the master's newer reports.
+                && one.harm == Harm::Nothing
             {
                 return Err((STOPS, format!("{} stops {app} while {job:?} runs", one.id)));
             }
