@@ -251,6 +251,21 @@ fn the_lack_of_a_host_is_not_reported_once_the_host_with_the_backup_is_back() {
 }
 
 #[test]
+fn the_newest_backup_of_a_volume_does_not_depend_on_the_clock() {
+    let made = Site::with(&["b"]).listed().remove(0);
+    let backup = |volume: &str, serial: u64, taken_at: i64| {
+        let mut backup = Backup::clone(&made);
+        backup.label.volume = volume.into();
+        backup.label.serial = serial;
+        backup.label.taken_at = tepui_core::time::Wall(taken_at);
+        Arc::new(backup)
+    };
+    let all = [backup("a", 1, 90), backup("a", 2, 10), backup("b", 1, 20)];
+    assert_eq!(Backup::newest(&all[..2]), Some(&all[1]));
+    assert_eq!(Backup::newest(&all), Some(&all[2]));
+}
+
+#[test]
 fn a_warning_names_the_backup_of_the_previous_volume() {
     let mut site = Site::with(&["b"]);
     site.is_failing = true;

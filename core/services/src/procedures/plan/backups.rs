@@ -61,8 +61,7 @@ impl<'a> Planner<'a> {
         let id = &self.app.id;
         let volumes = self.view.volumes;
         let mut of_app = volumes.backups_of_app(id);
-        of_app.sort_by_key(|backup| backup.label.taken_at);
-        let Some(&newest) = of_app.last() else {
+        let Some(newest) = Backup::newest(of_app.iter().copied()) else {
             let message =
                 format!("{id} has no backup: `tepui volumes backups` lists those of all apps");
             return Err(refusal(RefusalReason::Missing, message));
@@ -79,9 +78,10 @@ impl<'a> Planner<'a> {
         };
         // An app that has started empty soon has a backup of its own, which lacks the earlier data.
         // With several instances, an earlier volume may have belonged to another one.
+        of_app.retain(|one| one.label.volume != *key);
         if backup.label.volume == *key
             && self.service.reservations().nth(1).is_none()
-            && let Some(earlier) = of_app.iter().rfind(|one| one.label.volume != *key)
+            && let Some(earlier) = Backup::newest(of_app)
         {
             warnings.push(PlanWarning::EarlierData(Arc::clone(earlier)));
         }
@@ -106,7 +106,7 @@ impl<'a> Planner<'a> {
             one.label.volume == backup.label.volume
                 && volumes.availability(one) == Availability::Available
         });
-        let advice = match others.iter().max_by_key(|one| one.label.taken_at) {
+        let advice = match Backup::newest(others) {
             Some(other) => {
                 let id = short_id(other);
                 format!(

@@ -189,10 +189,9 @@ impl<'a> Planner<'a> {
         let id = member.id();
         let volumes = self.view.volumes;
         let mut all = volumes.backups_of_app(id);
-        all.sort_by_key(|backup| backup.label.taken_at);
         let key = member.volume.as_ref().map(|(key, _)| key);
         let own = key.and_then(|key| volumes.backup_for_restore(id, key, self.view.apps));
-        let Some(newest) = own.or(all.last().copied()) else {
+        let Some(newest) = own.or_else(|| Backup::newest(all.iter().copied())) else {
             let message = format!(
                 "{} has no backup: `tepui volumes backups` lists all",
                 id.shown()
@@ -200,8 +199,9 @@ impl<'a> Planner<'a> {
             return Err(refusal(RefusalReason::Missing, message));
         };
         // A volume that has started empty soon has a backup of its own, without the earlier data.
+        all.retain(|one| Some(&one.label.volume) != key);
         if Some(&newest.label.volume) == key
-            && let Some(earlier) = all.iter().rfind(|one| Some(&one.label.volume) != key)
+            && let Some(earlier) = Backup::newest(all)
         {
             warnings.push(PlanWarning::EarlierData(Arc::clone(earlier)));
         }

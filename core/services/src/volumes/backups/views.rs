@@ -103,20 +103,13 @@ impl Volumes {
         key: &str,
         apps: Apps<'_>,
     ) -> Option<&Arc<Backup>> {
-        let backups = &self.backups;
-        let newest_of = |key: &str| backups.of_volume(key).max_by_key(|backup| rank(backup));
-        if let Some(own) = newest_of(key) {
+        if let Some(own) = self.backups.of_volume(key).max_by_key(|one| rank(one)) {
             return Some(own);
         }
         if apps.services.get(id)?.reservations().nth(1).is_some() {
             return None;
         }
-        let mut newest: Option<&Arc<Backup>> = None;
-        for (earlier, _) in of_app(&backups.by_volume, id) {
-            let candidates = newest.into_iter().chain(newest_of(earlier));
-            newest = candidates.max_by_key(|backup| backup.label.taken_at);
-        }
-        newest
+        Backup::newest(self.backups_of_app(id))
     }
 
     /// The sentence that names the command for an app whose volume `key` is out of reach.
@@ -224,6 +217,23 @@ impl Volumes {
             since,
             text,
         })
+    }
+}
+
+impl Backup {
+    /// The newest of these backups. A clock may have jumped, so times only order the backups of
+    /// different volumes.
+    pub(crate) fn newest<'a>(
+        backups: impl IntoIterator<Item = &'a Arc<Backup>>,
+    ) -> Option<&'a Arc<Backup>> {
+        let mut by_volume = BTreeMap::new();
+        for backup in backups {
+            let newest = by_volume.entry(&backup.label.volume).or_insert(backup);
+            if rank(backup) >= rank(newest) {
+                *newest = backup;
+            }
+        }
+        by_volume.into_values().max_by_key(|one| one.label.taken_at)
     }
 }
 

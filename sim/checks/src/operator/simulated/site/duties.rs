@@ -33,6 +33,10 @@ pub(super) enum Duty {
     Open {
         volume: String,
     },
+    /// The request to create the named volume was lost, and must be repeated.
+    Create {
+        volume: String,
+    },
     Grow {
         key: String,
     },
@@ -71,6 +75,8 @@ impl Duty {
         match self {
             Duty::Run { .. } => ("site.apps-run", 12),
             Duty::Open { .. } | Duty::Grow { .. } => ("site.volumes-are-provided", 8),
+            // Until an offer has confirmed it, the scheduler waits for the reservation's timeout.
+            Duty::Create { .. } => ("site.volumes-are-provided", 30),
             Duty::BackUp { .. } => ("site.backups-are-made", 20),
             Duty::Delete { .. } => ("site.nothing-is-left-over", 12),
             Duty::List { .. } => ("site.volumes-with-data-are-listed", 5),
@@ -252,7 +258,6 @@ impl SiteOperator {
         let Some(home) = site.home(owner).filter(|_| self.rescued_at.is_none()) else {
             return false;
         };
-        // Until an offer has confirmed it, the scheduler waits for a longer timeout.
         home.is_confirmed
             && home.host.as_ref().is_some_and(|host| {
                 self.weather.is_in_service(host, cx.now())
@@ -353,7 +358,7 @@ impl SiteOperator {
             let owner = Owner::Volume(name.clone());
             if self.is_uncreated(cx, &owner, site) {
                 let volume = name.clone();
-                due.push(Duty::Open { volume });
+                due.push(Duty::Create { volume });
             }
             if !self.is_usable(cx, &owner, site) {
                 continue;
@@ -531,7 +536,9 @@ impl SiteOperator {
         for duty in due {
             let subject = match &duty {
                 Duty::Run { app } => Some(Owner::App(app.clone())),
-                Duty::Open { volume } => Some(Owner::Volume(volume.clone())),
+                Duty::Open { volume } | Duty::Create { volume } => {
+                    Some(Owner::Volume(volume.clone()))
+                }
                 _ => None,
             };
             // An order starts the wait again.

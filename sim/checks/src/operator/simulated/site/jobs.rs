@@ -223,7 +223,10 @@ impl MountingJobs {
             }
             self.directory = next;
         }
-        let has_fault = std::mem::replace(&mut self.faults, cx.faults()) != cx.faults();
+        // The operator's power cuts do not count as faults, and can be over before the next look.
+        let nodes = cx.agents().filter_map(|agent| cx.node(&agent.hostname));
+        let faults = cx.faults() + nodes.map(|node| cx.starts_of(node)).sum::<u64>();
+        let has_fault = std::mem::replace(&mut self.faults, faults) != faults;
         let operator = registry.map(Registry::operator);
         let is_whole = cx.usable_agents().len() == cx.agents().count()
             && operator.is_some_and(|one| one.machines.is_empty());

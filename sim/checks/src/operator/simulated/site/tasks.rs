@@ -436,7 +436,9 @@ impl SiteOperator {
             let is_routed = !view.definition.app.routing.published.is_empty();
             for task in view.tasks.values() {
                 if task.kill.is_none() {
-                    if is_routed && task.is_ready() {
+                    if !is_routed {
+                        balancer.routed.remove(&task.id);
+                    } else if task.is_ready() {
                         balancer.routed.insert(task.id.clone());
                     }
                     continue;
