@@ -4,6 +4,7 @@ use super::Services;
 use crate::api::Error;
 use crate::catalog::{Connected, Layout, Proposal};
 use crate::definition::{Definition, PathId};
+use crate::service::needs;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
@@ -62,6 +63,7 @@ impl Services {
         }
         self.check_limits(proposal)?;
         let layout = Layout::new(&self.catalog, &proposal.apps);
+        self.check_fixed_ports(&layout, proposal)?;
         let mut checked = BTreeSet::new();
         for app in &proposal.apps {
             let Some(after) = app.after.as_ref().map(|after| &after.app) else {
@@ -80,6 +82,39 @@ impl Services {
                 self.check_one_host(&app.id, &set, proposal)?;
                 checked.extend(set.volumes);
             }
+        }
+        Ok(())
+    }
+
+    /// The host ports that the tasks of an app need by number.
+    fn fixed_ports(&self, definition: &Definition) -> Vec<u16> {
+        let mut ports = needs(definition, &self.shared.config).ports;
+        ports.retain(|port| *port != 0 && definition.app.instances > 0);
+        ports
+    }
+
+    /// Checks that no two apps of a changed set need the same port of their common host.
+    fn check_fixed_ports(&self, layout: &Layout<'_>, proposal: &Proposal) -> Result<(), Error> {
+        let mut checked = BTreeSet::new();
+        let changed = proposal.apps.iter().filter_map(|app| app.after.as_ref());
+        for mount in changed.filter_map(|after| after.app.mounts().first()) {
+            if checked.contains(&mount.volume) {
+                continue;
+            }
+            let set = layout.set_of(&mount.volume);
+            let mut users = BTreeMap::new();
+            for (id, definition) in &set.apps {
+                for port in self.fixed_ports(definition) {
+                    if users.insert(port, id).is_some_and(|other| other != id) {
+                        return refuse(format!(
+                            "The apps that share the volume {} run on one host, but two of them \
+                             need its port {port}. Change one of these ports.",
+                            mount.volume
+                        ));
+                    }
+                }
+            }
+            checked.extend(set.volumes);
         }
         Ok(())
     }

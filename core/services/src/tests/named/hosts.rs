@@ -261,6 +261,23 @@ fn a_new_set_whose_constraints_need_two_hosts_is_refused() {
 }
 
 #[test]
+fn two_apps_of_a_set_cannot_have_the_same_host_port() {
+    let mut cluster = Cluster::new();
+    let with_port = |mut app: App, port| {
+        app.network = tepui_workload::Network::Bridge;
+        app.ports[0].host_port = Some(port);
+        app
+    };
+    let site = |port| {
+        let web = mounting("/shop/web", 1, &[("data", Access::Read)]);
+        let db = with_port(writer("/shop/db", "data"), 31_000);
+        shop(&["data"], &[db, with_port(web, port)])
+    };
+    cluster.refuses(site(31_000), "two of them need its port 31000");
+    cluster.submit(site(31_001));
+}
+
+#[test]
 fn a_new_set_says_that_other_apps_have_the_free_capacity() {
     let mut cluster = Cluster::new();
     let big = |id, volume| with_mem(600, writer(id, volume));

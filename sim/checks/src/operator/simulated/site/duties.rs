@@ -258,12 +258,11 @@ impl SiteOperator {
         let Some(home) = site.home(owner).filter(|_| self.rescued_at.is_none()) else {
             return false;
         };
-        home.is_confirmed
-            && home.host.as_ref().is_some_and(|host| {
-                self.weather.is_in_service(host, cx.now())
-                    && self.weather.has_id(host, &home.agent_id)
-                    && has_volume(cx, host, &home.key) == Some(false)
-            })
+        home.host.as_ref().is_some_and(|host| {
+            self.weather.is_in_service(host, cx.now())
+                && self.weather.has_id(host, &home.agent_id)
+                && has_volume(cx, host, &home.key) == Some(false)
+        })
     }
 
     fn duties_of_apps(&self, cx: &Context<'_>, leader: &Services, site: &SiteView) -> Vec<Duty> {
