@@ -127,8 +127,8 @@ impl Services {
         let row = named.directory().find(name)?;
         let key = row.persistence_id.strip_suffix(".0")?;
         let users = named.last_foreign_users(name);
-        // The list need not be complete: an absent agent must not block the name forever.
-        let is_released = users.is_some_and(|users| users.count == 0);
+        // An absent agent must not block the name forever, even if a job may still run there.
+        let is_released = users.is_some_and(|users| users.count == 0 || !users.is_complete);
         (self.volumes.is_deleted(key) && !is_released).then(|| NamedVolume {
             is_open: false,
             ..row.clone()

@@ -246,7 +246,10 @@ impl SiteOperator {
         let is_ordered =
             services(cx).is_some_and(|one| one.transfers().iter().any(|own| **own == *transfer));
         let is_gone = (cx.leading_master()).is_none_or(|one| !is_known(one, &user.agent_id));
+        // The scheduler forgets a task that it has given up, and kills it when its agent returns.
+        let is_forgotten = !self.is_reachable_since_start(user) && !user.serves(cx.now());
         let is_unknown = is_gone
+            || is_forgotten
             || self.rescued_at.is_some()
             || (self.was_torn_down && matches!(owner_of_key(key), Owner::App(_)))
             || self.rows.is_given_up(key);

@@ -12,12 +12,13 @@ use super::view::{BACKUP_EVERY, owner_of, owner_of_key, short_name, spec_of};
 use super::{Context, LOOK_EVERY, QUIET_FOR, SiteOperator};
 use crate::operator::model::{CopyRow, CopyState, Owner, SiteView, Storage, Verdict, Work};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::ids::AgentId;
 use tepui_core::procedure::Phase;
 use tepui_core::resources::Scalar;
 use tepui_core::time::Wall;
-use tepui_services::{AgentCall, AgentRequest, PathId, Retention, Services, VolumeState};
+use tepui_services::{AgentCall, AgentRequest, PathId, Retention, Services, Task, VolumeState};
 
 /// The scheduler finds a host for backups within this time after its return.
 const FOUND_WITHIN: Duration = Duration::from_secs(35);
@@ -302,13 +303,16 @@ impl SiteOperator {
                 Storage::Own | Storage::Mounts(_) => can_deploy || site.deployments.is_empty(),
             };
             let mut tasks = views.iter().flat_map(|view| view.tasks.values());
-            // A task with other volumes is not given up for the current ones.
-            let awaits_host = tasks.any(|task| {
-                task.unreachable_since.is_some()
-                    && short_name(task.app_id().as_str()) == *name
-                    && spec_of(&task.definition.app).storage != app.storage
-            });
-            if !is_done && is_possible && !awaits_host && self.can_run(cx, name, site) {
+            let awaits_host = |task: &Arc<Task>| {
+                short_name(task.app_id().as_str()) == *name
+                    && match task.unreachable_since {
+                        // A task with other volumes is not given up for the current ones.
+                        Some(_) => spec_of(&task.definition.app).storage != app.storage,
+                        // It seems to run until the masters give its agent up.
+                        None => !self.weather.is_certain(&task.agent.hostname, now),
+                    }
+            };
+            if !is_done && is_possible && !tasks.any(awaits_host) && self.can_run(cx, name, site) {
                 due.push(Duty::Run { app: name.clone() });
             }
         }

@@ -252,6 +252,8 @@ impl MountingJobs {
         let is_in_service = |id: &AgentId| {
             usable.contains_key(id) && operator.is_some_and(|one| !one.marks.contains_key(id))
         };
+        let has_unreachable =
+            (cx.leading_master()).is_some_and(|one| !one.registry().unreachable().is_empty());
         let mut stuck = Vec::new();
         for (name, work) in &mut self.open {
             let rows = volume_names(&work.job).map(|name| self.directory.find(name));
@@ -262,7 +264,9 @@ impl MountingJobs {
                 agents.is_some_and(|ids| ids.len() == 1 && ids.into_iter().all(is_in_service));
             let changes = volume_names(&work.job).filter_map(|name| self.changed_at.get(name));
             let since = changes.fold(self.shaken_at, |last, at| last.max(*at));
-            if !is_possible || !work.is_accepted {
+            // A run that was launched on a lost agent waits for it.
+            let may_be_lost = has_unreachable && work.sent_at < self.shaken_at;
+            if !is_possible || !work.is_accepted || may_be_lost {
                 work.possible_since = now;
             }
             if !work.has_started && work.possible_since.max(since) + self.lag + STARTS_WITHIN < now
@@ -286,8 +290,9 @@ impl MountingJobs {
         let Some(work) = self.open.remove(name) else {
             return;
         };
-        let is_quiet =
-            self.troubled_at + Duration::from_secs(15) < cx.now().max(Duration::from_secs(20));
+        // The hosts join in the first two seconds.
+        let is_quiet = self.troubled_at < Duration::from_secs(2)
+            || self.troubled_at + Duration::from_secs(15) < cx.now();
         if has_failed && !work.has_started && is_quiet {
             let found = format!("{name} has failed without having started");
             cx.violate("site.jobs-start-on-open-volumes", found);

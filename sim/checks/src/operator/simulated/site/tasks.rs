@@ -394,6 +394,7 @@ impl SiteOperator {
         let has_cause = recent.any(|one| match &one.host_work {
             // The replacements of an operation that has ended early are surplus.
             Some(_) if is_movable(app) && (one.ended_at.is_some() || one.is_spoiled()) => true,
+            Some(_) if is_movable(app) && one.cancellation.is_some() => true,
             Some(work) if !work.is_feasible && is_movable(app) => true,
             Some(work) => {
                 one.hosts.contains(&process.host) && (work.drain().is_some() || is_movable(app))

@@ -7,9 +7,9 @@ use crate::operator::model::{
 use std::time::Duration;
 use tepui_core::resources::Scalar;
 use tepui_services::{
-    App, BackupPolicy, GroupUpdate, GroupVolume, HealthCheck, Listener, PathId, Publication,
-    Retention, Services, Site, TargetPort, Tls, UnreachableStrategy, UpgradeStrategy, VolumeBackup,
-    VolumeState, VolumeView,
+    App, BackupPolicy, GroupUpdate, GroupVolume, HealthCheck, Listener, NamedVolumeView, PathId,
+    Publication, Retention, Services, Site, TargetPort, Tls, UnreachableStrategy, UpgradeStrategy,
+    VolumeBackup, VolumeState, VolumeView,
 };
 use tepui_workload::{
     Constraint, Container, ContainerKind, Mount, PersistentVolume, Volume, VolumeSource,
@@ -237,6 +237,18 @@ pub(super) fn site_view(leader: &Services, limit_mib: Option<u64>) -> SiteView {
         limit_mib,
         ..SiteView::default()
     };
+    // Only one of the unused copies of a named volume returns with its definition.
+    let named = leader.named_volumes();
+    for copy in &mut site.copies {
+        let is_chosen = |view: &NamedVolumeView| view.key.as_deref() == Some(&*copy.key);
+        if copy.state == CopyState::Unused
+            && matches!(copy.owner, Owner::Volume(_))
+            && named.iter().any(|view| owner_of(&view.id) == copy.owner)
+            && !named.iter().any(is_chosen)
+        {
+            copy.state = CopyState::Replaced;
+        }
+    }
     for view in leader.strays() {
         site.copies.push(CopyRow {
             key: view.key.to_string(),
