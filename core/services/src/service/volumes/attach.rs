@@ -82,7 +82,8 @@ impl Service {
             is_unverified: false,
             existing: None,
             is_blank: past.is_blank,
-            requested_at: past.requested_at,
+            // The tasks so far have mounted another copy, so they do not prove that it exists.
+            requested_at: past.requested_at.map(|at| at.max(cx.now.wall)),
         };
         cx.shared.pool.count_volume(&reservation.agent.id);
         self.reservations.restore(Arc::clone(key), reservation);

@@ -147,7 +147,11 @@ impl SiteOperator {
         self.weather.shake(cx.now());
         self.spoil_all();
         for one in self.operations.values_mut() {
-            one.is_void |= one.host_work.is_none();
+            if one.host_work.is_none() {
+                // Even one that has ended may run again.
+                one.is_void = true;
+                one.spoil();
+            }
             // The records may name a volume that an exchange has emptied since.
             if matches!(one.order.work, Work::Convert { .. }) {
                 for key in one.volumes.keys() {

@@ -3,6 +3,7 @@
 
 use super::has_volume;
 use super::rows::RowSet;
+use super::tasks::Running;
 use super::tracked::{Harm, Tracked, Trouble};
 use super::view::{owner_of, owner_of_key, site_view};
 use super::watched::Decision;
@@ -411,8 +412,13 @@ impl SiteOperator {
         now: Duration,
     ) -> Result<(), String> {
         for (name, app) in &site.file.apps {
-            let users = self.users_of(key);
-            let ready = users.filter(|one| one.app.as_ref() == Some(name) && one.serves(now));
+            // An outdated task that does not mount the volume need not restart.
+            let is_current = |one: &&Running| {
+                one.keys()
+                    .all(|own| own == key || owner_of_key(own) != *owner)
+            };
+            let all = self.processes.values().filter(is_current);
+            let ready = all.filter(|one| one.app.as_ref() == Some(name) && one.serves(now));
             let uses_it = name == owner.name() || app.usage(owner.name()).is_some();
             if uses_it && ready.count() < app.instances as usize {
                 return Err(format!("{name} is not ready on {key}"));
