@@ -51,7 +51,8 @@ fn a_named_volume_is_read_in_both_forms() {
     // Without a type and an image, such a container is otherwise ignored.
     let long = job_with("container", json!({ "volumes": volumes }));
     let (same, hints) = crate::job(&long, Wall(0)).unwrap();
-    assert_eq!((same, hints.concat()), (job, String::new()));
+    assert_eq!(same, job);
+    assert_eq!(hints.concat(), "");
 }
 
 #[test]

@@ -269,7 +269,7 @@ fn the_newest_backup_of_a_volume_does_not_depend_on_the_clock() {
 fn a_warning_names_the_backup_of_the_previous_volume() {
     let mut site = Site::with(&["b"]);
     site.is_failing = true;
-    site.host.restore("/db", &super::hosts::agent_id());
+    site.host.restore("/db", &hosts::agent_id());
     site.run(60);
     let warning = site.warning();
     assert!(warning.contains("is from before its volume"), "{warning}");

@@ -104,6 +104,32 @@ fn only_a_volume_without_apps_and_tasks_can_be_wiped() {
 }
 
 #[test]
+fn a_job_on_a_lost_agent_does_not_block_the_name_of_a_wiped_volume() {
+    let mut cluster = Cluster::new();
+    cluster.deploy(shop(&["data"], &[]));
+    let wiped = cluster.key("/shop/data");
+    cluster.wipe(&wiped).unwrap();
+    let report = MountReport {
+        revision: directory(&cluster.host.bench).revision,
+        volumes: vec![VolumeUsers {
+            name: "/shop/data".into(),
+            is_complete: false,
+            count: 1,
+            writers: 1,
+            tasks: Vec::new(),
+        }],
+    };
+    let directives = Directives {
+        mounts: Some(Arc::new(report)),
+        ..Directives::default()
+    };
+    let bench = &mut cluster.host.bench;
+    bench.step(|services, now, step| services.on_directives(now, &directives, step));
+    cluster.host.run(4);
+    assert_ne!(cluster.key("/shop/data"), wiped);
+}
+
+#[test]
 fn an_earlier_copy_does_not_replace_the_one_that_a_job_mounts() {
     let mut cluster = Cluster::new();
     cluster.deploy(shop(&["data"], &[]));

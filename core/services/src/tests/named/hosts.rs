@@ -140,6 +140,26 @@ fn a_volume_that_only_the_master_has_seen_is_created_again_but_no_older_one() {
 }
 
 #[test]
+fn a_task_on_another_copy_does_not_prove_that_a_volume_was_created() {
+    let mut cluster = Cluster::new();
+    let empty = cluster.host.machines[0].total.clone();
+    cluster.deploy(shop(&["data"], &[]));
+    let lost = cluster.key("/shop/data");
+    cluster.host.machines[0].total = empty;
+    let set_aside = Request::SetAside(Arc::clone(&lost));
+    cluster.host.bench.request(set_aside).unwrap();
+    cluster.deploy(shop(&["data"], &[writer("/shop/db", "data")]));
+    cluster.run(4);
+    assert!(!cluster.host.on_disk(0).contains(&lost));
+    cluster.submit(Change::Attach {
+        volumes: [Arc::clone(&lost)].into(),
+        replace: [cluster.key("/shop/data")].into(),
+    });
+    cluster.run(15);
+    assert!(cluster.host.on_disk(0).contains(&lost));
+}
+
+#[test]
 fn a_new_volume_on_which_a_task_has_run_is_never_created_again() {
     let mut cluster = Cluster::new();
     let empty = cluster.host.machines[0].total.clone();
