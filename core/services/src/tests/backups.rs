@@ -271,8 +271,8 @@ fn a_warning_names_the_backup_of_the_previous_volume() {
     site.is_failing = true;
     site.host.restore("/db", &hosts::agent_id());
     site.run(60);
-    let warning = site.warning();
-    assert!(warning.contains("is from before its volume"), "{warning}");
+    let why = site.host.bench.why("/db");
+    assert!(why.contains("is from before its volume"), "{why}");
 }
 
 #[test]

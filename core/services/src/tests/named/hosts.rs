@@ -155,6 +155,8 @@ fn a_task_on_another_copy_does_not_prove_that_a_volume_was_created() {
         volumes: [Arc::clone(&lost)].into(),
         replace: [cluster.key("/shop/data")].into(),
     });
+    // A real master would refuse the app's next task.
+    cluster.submit(shop(&["data"], &[]));
     cluster.run(15);
     assert!(cluster.host.on_disk(0).contains(&lost));
 }
