@@ -313,6 +313,31 @@ fn backups_outlive_their_app_and_a_rescue_until_they_are_wiped() {
 }
 
 #[test]
+fn an_unconfirmed_backup_is_found_after_all_others_were_wiped() {
+    let mut site = Site::with(&["b", "c"]);
+    let (holder, mut unconfirmed) = site.files.values().next().cloned().unwrap();
+    let (index, other) = if holder == "b" { (2, "c") } else { (1, "b") };
+    unconfirmed.label.id = "unconfirmed".into();
+    (site.files).insert("unconfirmed".into(), (other.into(), unconfirmed));
+    site.host.bench.fail_over();
+    site.host.reconcile();
+    site.host.run(3);
+    site.host.disconnect(index);
+    site.run(8);
+
+    site.host.change(Change::DeleteApp(path("/db")));
+    for backup in site.listed() {
+        site.ask(BackupRequest::Wipe(Arc::clone(&backup.label.id)));
+    }
+    site.run(10);
+    assert!(site.host.bench.services.backups().is_empty());
+    assert!(site.host.bench.services.has_backup_work());
+    site.host.machines[index].away = None;
+    site.run(40);
+    assert_eq!(&*site.listed()[0].label.id, "unconfirmed");
+}
+
+#[test]
 fn a_lost_host_is_waited_for_and_its_backups_outlive_a_new_volume() {
     let mut site = Site::with(&["b", "c"]);
     let key = site.host.used_key();

@@ -171,6 +171,7 @@ impl Volumes {
         !backups.records.is_empty()
             || !backups.schedules.is_empty()
             || !backups.copies.is_empty()
+            || backups.stores.has_unlisted_agent()
             || self.search.was_rescued()
             || apps.with_backup_policy().next().is_some()
     }

@@ -80,6 +80,11 @@ impl Stores {
         store.is_some_and(|store| matches!(store.state, StoreState::Listed { .. }))
     }
 
+    /// Whether an agent has yet to answer. It may have a backup whose confirmation was lost.
+    pub(super) fn has_unlisted_agent(&self) -> bool {
+        self.all.keys().any(|agent_id| !self.responds(agent_id))
+    }
+
     /// Lists an agent again at the next poll. A listing in progress is ignored, because it may be
     /// from before the change that the caller has just learned of.
     pub(super) fn relist(&mut self, agent_id: &AgentId) {
