@@ -3,7 +3,8 @@
 use super::{Condition, Finder, Severity, authority, duplicates, sharing};
 use crate::link;
 use crate::model::{
-    Agent, AgentState, Amounts, Cluster, FrameworkState, WaitReason, app_of, job_of, submission_of,
+    Agent, AgentState, Amounts, Cluster, Framework, FrameworkState, WaitReason, app_of, job_of,
+    submission_of,
 };
 use crate::query::start;
 use crate::schedulers::Api;
@@ -280,12 +281,30 @@ fn framework_away(cluster: &Cluster, now: Moment, found: &mut Finder) {
             let left = span(end.since(now));
             text += &format!("; unless it reconnects, {} in {left}", ends(tasks));
         }
+        if has_lost_its_name(cluster, framework) {
+            text += &format!(
+                ". If a restore of the masters has replaced it, `tepui teardown {}` frees its \
+                 resources and volumes",
+                framework.id
+            );
+        }
         let at = (
             link::framework(&framework.id),
             &["frameworks", &*framework.id] as &[&str],
         );
         found.add(1, Some(framework.since), text, at);
     }
+}
+
+/// Whether only agents know `framework`, and one of the cluster's own schedulers has its name. That
+/// happens if the masters are restored from a backup that is older than a teardown.
+fn has_lost_its_name(cluster: &Cluster, framework: &Framework) -> bool {
+    let has_name = |other: &Framework| {
+        other.state == FrameworkState::Connected
+            && other.api.is_some()
+            && other.name == framework.name
+    };
+    framework.state == FrameworkState::Recovered && cluster.frameworks().values().any(has_name)
 }
 
 fn ends(tasks: usize) -> String {

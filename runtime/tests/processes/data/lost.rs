@@ -255,6 +255,22 @@ fn a_volume_outlives_a_teardown_and_its_wipe_is_recorded() {
 }
 
 #[test]
+fn status_says_how_to_free_a_volume_after_a_rescue_from_before_a_teardown() {
+    let mut site = Site::start(1, &[]);
+    let db = site.database("/db");
+    site.save_masters();
+    site.cluster.says(&["teardown", "marathon", "--yes"]);
+    site.until_used("/db", 2);
+
+    site.rescue();
+    let newer = until("status names the newer framework", || {
+        site.replaced_framework()
+    });
+    site.cluster.says(&["teardown", &newer, "--yes"]);
+    assert_eq!(site.until_used("/db", 3).id, db.id);
+}
+
+#[test]
 fn a_confirmation_says_whether_a_replaced_volume_can_be_deleted_early() {
     // Start the scheduler without a setting for early deletion, as in a cluster that was created by
     // an earlier release.

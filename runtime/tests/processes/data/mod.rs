@@ -60,6 +60,13 @@ impl Site {
         })
     }
 
+    /// The ID of a framework that `tepui status` suggests to tear down.
+    fn replaced_framework(&self) -> Option<String> {
+        let status = self.output(&["status", "--json"]);
+        let (_, rest) = status.split_once("`tepui teardown ")?;
+        Some(rest.split_once('`')?.0.to_owned())
+    }
+
     /// Writes a definition to a file, and returns its path.
     fn file(&self, definition: &Value) -> String {
         let path = self.cluster.path("definition.json");

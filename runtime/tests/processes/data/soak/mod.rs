@@ -212,6 +212,9 @@ impl Soak {
                 if Instant::now() > end {
                     self.enforce(Err(("operator.all-apps-serve-at-last", trouble)));
                 }
+                if let Some(framework_id) = self.site.replaced_framework() {
+                    self.command(&["teardown", &framework_id]);
+                }
                 for order in self.advised_orders() {
                     self.give(&order);
                 }
