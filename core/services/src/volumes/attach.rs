@@ -196,6 +196,12 @@ impl Volumes {
                 .or(self.number_of_volume(key, turn.apps()));
             self.attach_as(key, number, turn);
         }
+        // An unused volume has no attached copy that `replace` could name.
+        if let Some(id) = id.as_ref().filter(|id| id.is_named_volume())
+            && let Some(key) = self.unused_record(id).map(|(key, _)| Arc::clone(key))
+        {
+            self.replace_unused(&key, false, !is_decision, turn);
+        }
         if resolves_dispute && let Some(id) = id {
             self.end_disputes_if_decided(&id, turn);
         }

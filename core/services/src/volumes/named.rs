@@ -183,7 +183,7 @@ impl Volumes {
     }
 
     /// The record that a named volume gets back when it is defined again.
-    fn unused_record<'a>(&'a self, id: &'a PathId) -> Option<(&'a Arc<str>, &'a Kept)> {
+    pub(super) fn unused_record<'a>(&'a self, id: &'a PathId) -> Option<(&'a Arc<str>, &'a Kept)> {
         let kept = of_app(&self.kept, id).filter(|(_, kept)| {
             kept.state == VolumeState::Kept && kept.retention != Retention::Disputed
         });

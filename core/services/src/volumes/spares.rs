@@ -52,21 +52,33 @@ impl Volumes {
         has_same_data: bool,
         turn: &mut Turn<'_>,
     ) {
-        if let Some(kept) = self.kept.get_mut(source) {
-            kept.state = VolumeState::Replaced;
-            kept.since = Version(turn.now.wall);
-            kept.is_undecided = !has_same_data;
-            let id = kept.app.clone();
-            let is_absent = self.hosts.absence(&kept.agent_id).is_some();
-            match self.time_for_copied(&id, turn.apps()) {
-                _ if is_absent => self.set_retention(source, Retention::Lost, turn),
-                Some(time) if has_same_data => {
-                    self.resume_keep_time(source, after(turn.now.wall, time), turn);
-                }
-                _ => self.set_retention(source, Retention::Indefinite, turn),
-            }
-        }
+        self.replace_unused(source, has_same_data, !has_same_data, turn);
         self.keep_spare(spare, turn);
+    }
+
+    /// Makes the data of an unused volume an earlier copy, which does not return by itself.
+    pub(super) fn replace_unused(
+        &mut self,
+        key: &Arc<str>,
+        has_same_data: bool,
+        is_undecided: bool,
+        turn: &mut Turn<'_>,
+    ) {
+        let Some(kept) = self.kept.get_mut(key) else {
+            return;
+        };
+        kept.state = VolumeState::Replaced;
+        kept.since = Version(turn.now.wall);
+        kept.is_undecided = is_undecided;
+        let id = kept.app.clone();
+        let is_absent = self.hosts.absence(&kept.agent_id).is_some();
+        match self.time_for_copied(&id, turn.apps()) {
+            _ if is_absent => self.set_retention(key, Retention::Lost, turn),
+            Some(time) if has_same_data => {
+                self.resume_keep_time(key, after(turn.now.wall, time), turn);
+            }
+            _ => self.set_retention(key, Retention::Indefinite, turn),
+        }
     }
 
     /// Deletes a volume whose agent has confirmed that another one has its data now.

@@ -105,6 +105,10 @@ pub(super) fn plan_named(change: &Change, id: &str, to: &mut Connection<'_>) -> 
             }
             None => "If its group does not define the volume, it is added again.",
         });
+        let mut others = copies.iter().filter(|one| one.id != id);
+        if others.any(|one| one.state == "unused") {
+            plan.say("The unused copy is replaced. Its data stays until you delete it.");
+        }
     } else {
         let call = Call::new("DELETE", format!("/v2/volumes/{}", encoded(id)), None);
         plan = Plan::new(["Delete", "Deleted"], &what, call);

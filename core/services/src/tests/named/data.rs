@@ -167,6 +167,24 @@ fn an_unused_volume_can_be_undeleted_or_set_aside() {
 }
 
 #[test]
+fn an_earlier_copy_replaces_the_data_of_an_unused_volume() {
+    let mut cluster = Cluster::new();
+    cluster.deploy(shop(&["data"], &[]));
+    let earlier = cluster.key("/shop/data");
+    let set_aside = Request::SetAside(Arc::clone(&earlier));
+    cluster.host.bench.request(set_aside).unwrap();
+    cluster.run(4);
+    let later = cluster.key("/shop/data");
+    cluster.deploy(Change::DeleteGroup(path("/shop")));
+
+    cluster.host.take_back(&earlier);
+    assert_eq!(cluster.key("/shop/data"), earlier);
+    assert_eq!(cluster.host.keys(VolumeState::Replaced), [later].into());
+    cluster.deploy(Change::DeleteGroup(path("/shop")));
+    assert_eq!(cluster.host.keys(VolumeState::Kept), [earlier].into());
+}
+
+#[test]
 fn renaming_a_volume_needs_an_order() {
     let mut cluster = Cluster::with_db();
     let (old, new) = (volume_id("/shop/data"), volume_id("/shop/files"));

@@ -87,6 +87,10 @@ impl<'c> Changer<'c, '_, '_> {
             effects.push(format!(
                 "If its group does not define {name}, it is added again."
             ));
+            let mut others = self.all.iter().filter(|one| one.id != taken.id);
+            if others.any(|one| one.owner() == name && one.state == "unused") {
+                effects.push("The unused copy is replaced. It is kept until you wipe it.".into());
+            }
         }
         let preview = Preview {
             title: format!("Recover {}?", described(taken)),
