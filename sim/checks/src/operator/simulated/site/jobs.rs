@@ -12,7 +12,7 @@ use std::time::Duration;
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::master::MasterNode;
 use tepui_core::message::directives::Directives;
-use tepui_core::model::{ClaimStatus, VolumeDirectory};
+use tepui_core::model::{ClaimStatus, NamedVolume, VolumeDirectory};
 use tepui_core::registry::Registry;
 use tepui_core::resources::Scalar;
 use tepui_core::rng::Rng;
@@ -35,6 +35,25 @@ const LAG: Duration = Duration::from_secs(3);
 const STARTS_WITHIN: Duration = Duration::from_secs(15);
 /// The most work that may be unfinished.
 const OPEN_MAX: usize = 3;
+
+/// Whether the volume is open, and either exists or has a scheduler that can repeat its creation.
+fn is_mountable(cx: &Context<'_>, row: &NamedVolume) -> bool {
+    let has_scheduler = cx.leading_master().is_some_and(|master| {
+        let record = master.registry().schedulers().get(super::LOGIC);
+        (record.zip(master.leading()))
+            .and_then(|(record, leading)| leading.is_subscribed(&record.term().framework_id))
+            .unwrap_or(false)
+    });
+    let exists = || {
+        let host = cx.usable_agents().remove(&row.agent_id);
+        let reserved = host.and_then(|host| cx.reserved_on(host));
+        reserved.is_some_and(|reserved| {
+            let mut volumes = reserved.iter().filter_map(|item| item.kind.volume());
+            volumes.any(|volume| *volume.id == *row.persistence_id)
+        })
+    };
+    row.is_open && (has_scheduler || exists())
+}
 
 /// The job scheduler, with a delay before each directive.
 #[derive(Debug)]
@@ -258,7 +277,7 @@ impl MountingJobs {
         for (name, work) in &mut self.open {
             let rows = volume_names(&work.job).map(|name| self.directory.find(name));
             let agents: Option<BTreeSet<_>> = rows
-                .map(|row| Some(&row.filter(|row| row.is_open)?.agent_id))
+                .map(|row| Some(&row.filter(|row| is_mountable(cx, row))?.agent_id))
                 .collect();
             let is_possible =
                 agents.is_some_and(|ids| ids.len() == 1 && ids.into_iter().all(is_in_service));

@@ -378,7 +378,7 @@ impl SiteOperator {
             self.check_skipped_steps(one, task_id)?;
             if !one.is_spoiled() {
                 self.check_safe_stop(cx, one, task_id)?;
-                self.check_wait_for_jobs(one, app)?;
+                self.check_wait_for_jobs(one, app, now)?;
             }
         }
         let since = now.saturating_sub(STOP_LAG);
@@ -408,8 +408,18 @@ impl SiteOperator {
     }
 
     /// Checks that an app keeps running for as long as its operation waits for a job.
-    fn check_wait_for_jobs(&self, one: &Tracked, app: &str) -> Verdict {
+    fn check_wait_for_jobs(&self, one: &Tracked, app: &str, now: Duration) -> Verdict {
         if one.phase != Some(Phase::Stopping) || !one.volumes.stopped_apps.contains(app) {
+            return Ok(());
+        }
+        // The stop that an earlier operation has ordered may have waited for the load balancer.
+        let is_earlier_stop = self.operations.values().any(|other| {
+            other.ended_at.is_some()
+                && other.is_recent(now, STOP_LAG)
+                && other.volumes.may_stop_tasks
+                && other.volumes.stopped_apps.contains(app)
+        });
+        if is_earlier_stop {
             return Ok(());
         }
         for key in one.volumes.pairs.values().flatten() {
