@@ -129,14 +129,20 @@ fn a_job_on_a_lost_agent_does_not_block_the_name_of_a_wiped_volume() {
     assert_ne!(cluster.key("/shop/data"), wiped);
 }
 
-#[test]
-fn an_earlier_copy_does_not_replace_the_one_that_a_job_mounts() {
+/// A cluster whose volume `/shop/data` has an earlier copy, and the key of that copy.
+fn with_earlier_copy() -> (Cluster, Arc<str>) {
     let mut cluster = Cluster::new();
     cluster.deploy(shop(&["data"], &[]));
     let earlier = cluster.key("/shop/data");
     let set_aside = Request::SetAside(Arc::clone(&earlier));
     cluster.host.bench.request(set_aside).unwrap();
     cluster.run(4);
+    (cluster, earlier)
+}
+
+#[test]
+fn an_earlier_copy_does_not_replace_the_one_that_a_job_mounts() {
+    let (mut cluster, earlier) = with_earlier_copy();
     let undelete = Change::Attach {
         volumes: [Arc::clone(&earlier)].into(),
         replace: [cluster.key("/shop/data")].into(),
@@ -168,12 +174,7 @@ fn an_unused_volume_can_be_undeleted_or_set_aside() {
 
 #[test]
 fn an_earlier_copy_replaces_the_data_of_an_unused_volume() {
-    let mut cluster = Cluster::new();
-    cluster.deploy(shop(&["data"], &[]));
-    let earlier = cluster.key("/shop/data");
-    let set_aside = Request::SetAside(Arc::clone(&earlier));
-    cluster.host.bench.request(set_aside).unwrap();
-    cluster.run(4);
+    let (mut cluster, earlier) = with_earlier_copy();
     let later = cluster.key("/shop/data");
     cluster.deploy(Change::DeleteGroup(path("/shop")));
 
