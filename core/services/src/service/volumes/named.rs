@@ -102,9 +102,14 @@ impl Service {
         let needs = named_needs(active, &shared.config);
         let role = needs.role.as_ref().unwrap_or(&shared.config.role);
         let agent_id = &reservation.agent.id;
-        if !shared.pool.has_offer_from(agent_id, role)
-            || shared.pool.offers_volume(key, agent_id).is_some()
-        {
+        let is_missed = match shared.pool.offers_volume(key, agent_id) {
+            None => shared.pool.has_offer_from(agent_id, role),
+            // The agent has received the reservation, but not the volume. Once that is closed,
+            // `maintain_named_volume` creates it.
+            Some(false) => reservation.has_run,
+            Some(true) => false,
+        };
+        if !is_missed {
             return false;
         }
         let lost_at = *self.mounting.missed_since.get_or_insert(cx.now.mono) + MISSED_FOR;
@@ -138,7 +143,9 @@ impl Service {
             return;
         };
         let needs = named_needs(active, &cx.shared.config);
-        self.mounting.missed_since = None;
+        if !offered.volumes.is_empty() || !self.exists(key) {
+            self.mounting.missed_since = None;
+        }
         let Some(volume) = offered.volumes.first() else {
             // Only a volume whose creation was lost is created again, never one that has existed.
             if !self.exists(key)
