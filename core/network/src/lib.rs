@@ -30,7 +30,9 @@ pub use domains::Overlap;
 pub use feed::{Feed, Update, Version};
 pub use lookup::Lookup;
 pub use names::{SUFFIX, Zone, candidates, split_instance_name};
-pub use protocol::{HeldPoll, HostReport, JOIN_NAME, Join, POLL_PATH, POLL_WAIT, Poll};
+pub use protocol::{
+    HeldPoll, HostReport, JOIN_NAME, Join, LOOPBACK_NAME, POLL_PATH, POLL_WAIT, Poll,
+};
 pub use settings::{Settings, SettingsError, Tunnel};
 pub use subnet::{Subnet, SubnetError};
 pub use view::{AppEntry, AppNames, Change, HostEntry, InstanceEntry, View};

@@ -23,6 +23,9 @@ const ADOPTION_WAIT: Duration = Duration::from_millis(100);
 /// network of an operator can have it.
 pub const JOIN_NAME: &str = "_cluster";
 
+/// The name of the network that has only a loopback interface.
+pub const LOOPBACK_NAME: &str = "_loopback";
+
 const GROUP_LABEL: &str = "group";
 const VERSION_LABEL: &str = "version";
 

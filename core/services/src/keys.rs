@@ -28,6 +28,8 @@ pub const APP: &str = "app:";
 pub const AUTHORS: &str = "authors:";
 /// The key prefix for the record of a complete backup of one instance's volumes.
 pub const BACKUP: &str = "backup:";
+/// The key of the entry that stores the place for backups outside the cluster.
+pub const BACKUP_PLACE: &str = "backup-place";
 /// The key prefix for the state of the backups of an attached volume.
 pub const BACKUP_SCHEDULE: &str = "backup-schedule:";
 /// The key prefix of the entry for a registered load balancer. The entry's value is empty.
@@ -63,6 +65,8 @@ pub const KEPT: &str = "kept:";
 /// The key prefix for the record of a procedure. Release 0.3.0 refuses to export entries with an
 /// unknown prefix. It takes these for steps of deployments that do not exist, and skips them.
 pub const PROCEDURE: &str = "step:operation:";
+/// The key of the entry that lists the volumes to restore after the loss of all hosts.
+pub const RECOVERY: &str = "recovery";
 /// The key prefix for the record of one instance's persistent volumes.
 pub const RESERVATION: &str = "reservation:";
 /// The key prefix of revisions. Each revision stores what one change replaced.

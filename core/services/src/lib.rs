@@ -61,7 +61,7 @@ mod volumes;
 
 pub use agent_jobs::{
     AgentCall, AgentError, AgentErrorKind, AgentJobs, AgentRequest, AgentResponse, Export,
-    JobEffect,
+    JobEffect, PlaceWork,
 };
 pub use api::*;
 pub use config::{Config, Reclaim, VolumeLimits};

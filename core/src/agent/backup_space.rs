@@ -12,6 +12,8 @@ pub struct Disk {
     pub total_bytes: u64,
     /// The space that the agent's user may still write.
     pub available_bytes: u64,
+    /// The part of the volumes' sizes that their files do not use yet.
+    pub promised_bytes: u64,
 }
 
 impl Disk {
@@ -19,7 +21,8 @@ impl Disk {
     #[must_use]
     pub fn usable_bytes(self) -> u64 {
         let reserve = (self.total_bytes / 10).min(RESERVE_BYTES_MAX);
-        self.available_bytes.saturating_sub(reserve)
+        let unpromised = self.available_bytes.saturating_sub(self.promised_bytes);
+        unpromised.saturating_sub(reserve)
     }
 
     /// The space that an agent with this many backups reports to schedulers. They send no backup to
@@ -66,10 +69,16 @@ mod tests {
         let disk = |total: u64, available: u64| Disk {
             total_bytes: total << 30,
             available_bytes: available << 30,
+            promised_bytes: 0,
         };
         assert_eq!(disk(20, 3).usable_bytes(), 1 << 30);
         assert_eq!(disk(20, 1).usable_bytes(), 0);
         assert_eq!(disk(900, 7).reported_bytes(BACKUPS_MAX - 1), 2 << 30);
         assert_eq!(disk(900, 7).reported_bytes(BACKUPS_MAX), 0);
+        let with_volumes = Disk {
+            promised_bytes: 6 << 30,
+            ..disk(20, 9)
+        };
+        assert_eq!(with_volumes.usable_bytes(), 1 << 30);
     }
 }

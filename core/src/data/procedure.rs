@@ -89,6 +89,8 @@ pub enum Kind {
     Import,
     /// Gives a volume's data to a named volume, without a copy.
     Convert,
+    /// Restores a backup into a scratch volume, checks the data, and deletes it again.
+    TestRestore,
 }
 
 impl Kind {
@@ -125,6 +127,10 @@ pub enum Phase {
     Starting,
     /// The procedure has failed or was cancelled, and reverts what it has done.
     Undoing,
+    /// The app runs on its new volume without a network, and a command loads a dump.
+    Loading,
+    /// The same, while a command checks the data.
+    Checking,
 }
 
 impl Phase {

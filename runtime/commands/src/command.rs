@@ -36,6 +36,8 @@ pub enum Command {
     /// List and manage persistent volumes. Subcommands save, restore, recover, move and wipe them.
     #[command(alias = "volume")]
     Volumes(Box<volumes::Flags>),
+    /// Show or set the place outside the cluster for backups of volumes and of the cluster's state.
+    Backups(Box<crate::act::backups::Flags>),
     /// List tasks, or show one in detail. Finished tasks are included.
     #[command(alias = "task")]
     Tasks(Box<tasks::Flags>),
@@ -239,6 +241,9 @@ fn dispatch(command: &Command, around: &mut Environment<'_>) -> Result<(), Failu
         Command::Queue(flags) => with(around, &flags.to, |at| scheduled::queue::run(at, flags)),
         Command::Scheduled(command) => with(around, command.to(), |at| command.run(at)),
         Command::Volumes(flags) => with(around, &flags.to, |at| volumes::run(at, flags)),
+        Command::Backups(flags) => {
+            with(around, &flags.to, |at| crate::act::backups::run(at, flags))
+        }
         Command::Tasks(flags) => with(around, &flags.to, |at| tasks::run(at, flags)),
         Command::Agents(flags) => with(around, &flags.to, |at| agents::run(at, flags)),
         Command::Frameworks(flags) => with(around, &flags.to, |at| frameworks::run(at, flags)),

@@ -64,6 +64,7 @@ mod waiting;
 mod why;
 mod world;
 
+pub use act::backups::storage;
 pub use agents::{PageError, leader_page};
 pub use command::{Command, Scheduled, run};
 pub use contexts::{Access, Reach, To};

@@ -22,7 +22,7 @@ Requires: systemd
 Requires(post,preun,postun): systemd
 Recommends: ca-certificates containernetworking-plugins iptables bzip2 curl gzip tar unzip xz zstd
 Recommends: iproute nftables conntrack-tools wireguard-tools
-Recommends: tepui-libmesos
+Recommends: tepui-libmesos restic
 # Only load balancers need it.
 Suggests: haproxy
 

@@ -50,7 +50,8 @@ struct Certificate {
 fn may_read(rights: &Rights, name: &str) -> bool {
     let mut patterns =
         (rights.secrets.iter()).filter_map(|one| one.strip_prefix(PERMISSION_PREFIX));
-    rights.is_admin() || patterns.any(|pattern| covers(pattern, name))
+    name != tepui_restic::state::SECRET
+        && (rights.is_admin() || patterns.any(|pattern| covers(pattern, name)))
 }
 
 pub async fn serve(

@@ -9,6 +9,7 @@
 //! - `zookeeper`: publishes the leader in ZooKeeper.
 
 mod acme_account;
+mod backups;
 mod certificates;
 pub mod cli;
 pub mod counters;

@@ -1,5 +1,6 @@
 //! The routes for the secrets of tasks. Values are encrypted (sealed) before they reach the log,
-//! and only [`fetch`], [`certificates`] and [`crate::acme_account`] decrypt them.
+//! and only [`fetch`], [`certificates`], [`crate::acme_account`] and [`crate::backups`] decrypt
+//! them.
 
 use crate::certificates;
 use crate::http::leader::to_leader;
@@ -30,6 +31,7 @@ use tepui_mesos::{protobuf, v1};
 use tepui_process::access::{Caller, Need};
 use tepui_process::http::refusal::IntoAnswer;
 use tepui_process::http::reply::{Parameters, empty, json, text};
+use tepui_restic::state::SECRET as PLACE_SECRET;
 use tepui_security::seal::{ClusterKey, secret_context};
 use tepui_security::secrets::{self as api, Delete, Fetch, List, Listed, Set, Value, Values};
 
@@ -192,6 +194,10 @@ fn writable<'a>(caller: &Caller, name: &'a str) -> Result<&'a str, Response> {
     let name = name.strip_prefix('/').unwrap_or(name);
     check_secret_name(name).map_err(|why| text(StatusCode::BAD_REQUEST, why.0))?;
     caller.require(Action::UpdateSecrets, &Object::secret(name))?;
+    if name == PLACE_SECRET {
+        let why = "This secret opens the backups. Change it with `tepui backups enable`.";
+        return Err(text(StatusCode::CONFLICT, why));
+    }
     Ok(name)
 }
 
@@ -351,7 +357,10 @@ async fn fetch(
     let named = task
         .as_ref()
         .map(|task| named(task, wanted.task_id.is_none()));
-    if !named.is_some_and(|named| wanted.names.is_subset(&named)) {
+    // No agent may get the recovery key, whatever the permissions of the task's author are.
+    if !named.is_some_and(|named| wanted.names.is_subset(&named))
+        || wanted.names.contains(PLACE_SECRET)
+    {
         return Err(refusal(StatusCode::FORBIDDEN));
     }
     let access = master.security.access();

@@ -81,6 +81,9 @@ pub fn of_field(owner: &str, field: &str) -> Hidden {
         | (b"entrypoint", b"ContainerOptions")
         | (b"content", b"ConfigFile")
         | (b"text", b"BackupCommand")
+        | (b"restore_command", b"BackupPolicy")
+        | (b"command", b"RestoreTest")
+        | (b"load" | b"check", b"ScratchWork")
         | (b"note", b"Token")
         | (b"email", b"Acme")
         // These error messages may quote an app's or job's definition.

@@ -164,7 +164,7 @@ fn versions(secrets: Vec<Listed>) -> SecretVersions {
     SecretVersions::new(current).with_history(history)
 }
 
-async fn list(master: &str, after: Option<&str>) -> Result<List, String> {
+pub(crate) async fn list(master: &str, after: Option<&str>) -> Result<List, String> {
     let after = tepui_http::encoded(after.unwrap_or_default());
     let answer = cluster::get(master, &format!("{LIST}?after={after}&changes=true")).await;
     let answer = answer.map_err(|error| error.to_string())?;

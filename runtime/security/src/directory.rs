@@ -12,7 +12,9 @@ mod found;
 mod join;
 mod update;
 
-pub use found::{Founding, found, host_id, new_authority, new_host, operator};
+pub use found::{
+    FirstHost, Founding, found, found_again, host_id, new_authority, new_host, operator,
+};
 pub use join::{Refused, ask, confirm, join, public_key, with_retries};
 pub use update::update;
 

@@ -18,6 +18,7 @@ mod join;
 mod names;
 mod network;
 mod owners;
+mod restore;
 mod running;
 mod setup;
 mod shared;

@@ -3,6 +3,7 @@
 
 mod image;
 mod postgres;
+mod recipes;
 mod redis;
 mod wordpress;
 

@@ -1,5 +1,6 @@
 //! The data in persistent volumes is safe with default settings.
 
+mod dumps;
 mod limits;
 mod named;
 mod owners;

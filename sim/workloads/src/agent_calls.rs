@@ -59,6 +59,9 @@ impl AgentCalls {
                         self.calls.push((end, *call));
                     }
                     JobEffect::Abort(id) => self.calls.retain(|(_, call)| call.id != id),
+                    JobEffect::SaveState { .. } => {
+                        unreachable!("no user names a place for backups")
+                    }
                     JobEffect::Report(request) => reports.push(*request),
                 }
             }

@@ -1,7 +1,8 @@
 //! The calls that [`super::AgentJobs`] makes to agents, and their results.
 
 use crate::api::{
-    BackupCommand, BackupLabel, ExchangedVolume, Request, StoredBackup, Transfer, VolumeSet,
+    BackupCommand, BackupCopy, BackupLabel, ExchangedVolume, Repository, Request, SavedState,
+    StoredBackup, StoredSnapshot, Transfer, VolumeSet,
 };
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -15,6 +16,16 @@ use tepui_workload::Agent;
 pub enum JobEffect {
     /// Make this call, and pass its result to [`super::AgentJobs::on_result`].
     Call(Box<AgentCall>),
+    /// Have the leading master save the cluster's state, and pass the result to the same function.
+    /// It is answered by [`AgentResponse::States`].
+    SaveState {
+        /// Identifies the call, like [`AgentCall::id`].
+        id: u64,
+        /// See [`crate::PlaceJob::SaveState`].
+        expired: Vec<Arc<str>>,
+        /// See [`crate::PlaceJob::SaveState`].
+        repositories: Vec<Repository>,
+    },
     /// Close the connection of the call with this id, which stops the agent's work.
     Abort(u64),
     /// Send this request to the scheduler, in the same term.
@@ -62,13 +73,18 @@ pub enum AgentRequest {
         export: Export,
         /// How long the other agent may take to respond.
         wait: Duration,
+        /// Whether that agent runs a command first.
+        has_command: bool,
     },
     /// Fails unless the volumes exist with their data. Answered by [`AgentResponse::Inspected`].
     Inspect(VolumeSet),
     /// The same, but also fails unless the agent can connect to this other one.
     InspectAndReach(VolumeSet, Arc<Agent>),
-    /// Fetches an export into the transfer's spare, which must be empty.
+    /// Fetches an export into the transfer's spare, which must be empty. If the transfer has a
+    /// command, that gets the export instead.
     Fill(Arc<Transfer>, Export),
+    /// Runs the command that checks the data in these volumes.
+    CheckData(VolumeSet, BackupCommand),
     /// Exchanges the directories of two volumes once. Answered by [`AgentResponse::Exchanged`].
     Exchange {
         /// Names the spare, which is on the same agent as the other volume.
@@ -78,6 +94,31 @@ pub enum AgentRequest {
         /// Whether to undo the exchange, and to forbid it from now on.
         is_undone: bool,
     },
+    /// Reads the agent's backup with this id. Answered by [`AgentResponse::Stored`].
+    VerifyBackup(Arc<str>),
+    /// Works on a repository in the place. The driver adds its credentials.
+    InPlace(Repository, PlaceWork),
+}
+
+/// What an agent is to do with a repository.
+#[derive(Clone, Debug)]
+pub enum PlaceWork {
+    /// Answered by [`AgentResponse::Snapshots`].
+    List,
+    /// Backs up the volumes, and creates the repository if necessary. Answered by
+    /// [`AgentResponse::Stored`].
+    Store(Arc<BackupCopy>, VolumeSet),
+    /// Reads the backup with this id. Answered by [`AgentResponse::Stored`].
+    Verify(Arc<str>),
+    /// Deletes a backup.
+    Forget {
+        /// The backup's id.
+        id: Arc<str>,
+        /// Whether to free the unused space too.
+        prunes: bool,
+    },
+    /// Like [`AgentRequest::Fill`], for the backup with this id.
+    Fill(Arc<Transfer>, Arc<str>),
 }
 
 /// An archive that an agent has agreed to send.
@@ -117,6 +158,10 @@ pub enum AgentResponse {
         /// False if the original volume has it.
         is_in_spare: bool,
     },
+    /// The backups in a repository. `None` if it does not exist.
+    Snapshots(Option<Vec<StoredSnapshot>>),
+    /// The backups of the cluster's state.
+    States(Vec<SavedState>),
 }
 
 /// Why an [`AgentRequest`] has failed.
@@ -135,6 +180,10 @@ pub enum AgentErrorKind {
     NotReady,
     /// The agent of the [`Export`] is at fault.
     OfSource,
+    /// The backup that was read cannot be restored.
+    Damaged,
+    /// Another cluster has taken the place over.
+    Superseded,
     /// Anything else, including a connection that has failed.
     Other,
 }

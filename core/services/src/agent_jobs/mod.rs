@@ -2,14 +2,16 @@
 //! results into requests. The real driver and the simulator only make these calls.
 
 mod calls;
+mod single;
 
 pub use calls::{
     AgentCall, AgentError, AgentErrorKind, AgentRequest, AgentResponse, Export, JobEffect,
+    PlaceWork,
 };
 
 use crate::api::{
-    BackupCopy, BackupJob, BackupListing, BackupRequest, CopyFailure, ProcedureRequest, Request,
-    Transfer, TransferStep, VolumeSet,
+    BackupCopy, BackupJob, BackupListing, BackupRequest, CopyFailure, PlaceJob, ProcedureRequest,
+    Request, Transfer, TransferStep, VolumeSet,
 };
 use alloc::boxed::Box;
 use alloc::format;
@@ -25,6 +27,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after the result of a backup job, in which further ones arrive before the next poll.
 const RESULT_PAUSE: Duration = Duration::from_millis(100);
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
+/// restic retries a failing request for a while before the agent gives up.
+const PLACE_LIST_TIMEOUT: Duration = Duration::from_secs(600);
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time limit for a whole backup. Agents give up a transfer that stalls much earlier.
 const BACKUP_TIMEOUT: Duration = Duration::from_secs(48 * 3600);
@@ -71,8 +75,20 @@ struct Job {
 #[derive(Debug)]
 enum JobState {
     Calling(Box<AgentCall>),
+    /// The id of the [`JobEffect::SaveState`].
+    Saving(u64),
     /// The result. It is reported again while the job is listed, in case it was lost.
     Finished(Box<Request>),
+}
+
+impl JobState {
+    fn call_id(&self) -> Option<u64> {
+        match self {
+            JobState::Calling(call) => Some(call.id),
+            JobState::Saving(id) => Some(*id),
+            JobState::Finished(_) => None,
+        }
+    }
 }
 
 /// What follows the result of a call.
@@ -142,7 +158,7 @@ impl AgentJobs {
             }
             let position = listed.iter().position(|work| work.is_same(&job.work));
             match (&job.state, position) {
-                (JobState::Calling(call), None) => effects.push(JobEffect::Abort(call.id)),
+                (state, None) => effects.extend(state.call_id().map(JobEffect::Abort)),
                 (JobState::Finished(result), Some(_)) => {
                     effects.push(JobEffect::Report(result.clone()));
                 }
@@ -151,7 +167,22 @@ impl AgentJobs {
             position.map(|index| listed.remove(index)).is_some()
         });
         for work in listed {
-            let state = self.call(&work, work.first_request(), Duration::ZERO);
+            let state = match &work {
+                Work::Backup(BackupJob::Place(PlaceJob::SaveState {
+                    expired,
+                    repositories,
+                    ..
+                })) => {
+                    self.calls += 1;
+                    self.effects.push(JobEffect::SaveState {
+                        id: self.calls,
+                        expired: expired.clone(),
+                        repositories: repositories.clone(),
+                    });
+                    JobState::Saving(self.calls)
+                }
+                _ => self.call(&work, work.first_request(), Duration::ZERO),
+            };
             self.jobs.push(Job {
                 work,
                 state,
@@ -165,9 +196,14 @@ impl AgentJobs {
         self.calls += 1;
         let timeout = match request {
             AgentRequest::ListBackups => LIST_TIMEOUT,
-            AgentRequest::StoreBackup { .. } => BACKUP_TIMEOUT,
+            AgentRequest::InPlace(_, PlaceWork::List) => PLACE_LIST_TIMEOUT,
             // The procedure's deadline ends it.
-            AgentRequest::Fill(..) => TIMEOUT_MAX,
+            AgentRequest::Fill(..)
+            | AgentRequest::CheckData(..)
+            | AgentRequest::InPlace(_, PlaceWork::Fill(..)) => TIMEOUT_MAX,
+            AgentRequest::StoreBackup { .. }
+            | AgentRequest::VerifyBackup(_)
+            | AgentRequest::InPlace(..) => BACKUP_TIMEOUT,
             _ => CALL_TIMEOUT,
         };
         let call = Box::new(AgentCall {
@@ -183,11 +219,15 @@ impl AgentJobs {
 
     /// Passes the result of the call with this id. That of an aborted call is ignored.
     pub fn on_result(&mut self, id: u64, result: Result<AgentResponse, AgentError>, now: Time) {
-        let is_its = |job: &Job| matches!(&job.state, JobState::Calling(call) if call.id == id);
+        let is_its = |job: &Job| job.state.call_id() == Some(id);
         let Some(index) = self.jobs.iter().position(is_its) else {
             return;
         };
         let mut job = self.jobs.remove(index);
+        if let Work::Backup(single @ (BackupJob::Verify { .. } | BackupJob::Place(_))) = &job.work {
+            job.state = self.finish(Request::Backups(single::report(single, result)), now);
+            return self.jobs.push(job);
+        }
         let JobState::Calling(call) = &job.state else {
             unreachable!("the job has a call");
         };
@@ -282,11 +322,20 @@ impl Work {
             Work::Backup(BackupJob::Delete(backup)) => {
                 AgentRequest::DeleteBackup(Arc::clone(&backup.label.id))
             }
-            Work::Backup(BackupJob::Copy(copy)) => AgentRequest::ExportVolumes {
-                volumes: volumes_of(copy),
-                is_live: copy.is_live,
-                command: copy.command.clone(),
+            Work::Backup(BackupJob::Copy(copy)) => match &copy.repository {
+                Some(repository) => {
+                    let work = PlaceWork::Store(Arc::clone(copy), volumes_of(copy));
+                    AgentRequest::InPlace(repository.clone(), work)
+                }
+                None => AgentRequest::ExportVolumes {
+                    volumes: volumes_of(copy),
+                    is_live: copy.is_live,
+                    command: copy.command.clone(),
+                },
             },
+            Work::Backup(job @ (BackupJob::Verify { .. } | BackupJob::Place(_))) => {
+                single::request(job)
+            }
             Work::Transfer(transfer) => match &transfer.step {
                 TransferStep::Check(Some(source)) if source.agent.id != transfer.spare.agent.id => {
                     AgentRequest::InspectAndReach(transfer.spare.clone(), Arc::clone(&source.agent))
@@ -306,8 +355,18 @@ impl Work {
                     is_live: false,
                     command: None,
                 },
-                TransferStep::CopyBackup(backup) => {
-                    AgentRequest::ExportBackup(Arc::clone(&backup.label.id))
+                TransferStep::CheckData(command) => {
+                    AgentRequest::CheckData(transfer.spare.clone(), command.clone())
+                }
+                TransferStep::CopyBackup(backup) | TransferStep::LoadBackup(backup, _) => {
+                    let id = Arc::clone(&backup.label.id);
+                    match &backup.repository {
+                        Some(repository) => {
+                            let work = PlaceWork::Fill(Arc::clone(transfer), id);
+                            AgentRequest::InPlace(repository.clone(), work)
+                        }
+                        None => AgentRequest::ExportBackup(id),
+                    }
                 }
             },
         }
@@ -319,6 +378,9 @@ impl Work {
             Work::Backup(BackupJob::List { agent, .. }) => agent,
             Work::Backup(BackupJob::Delete(backup)) => &backup.agent,
             Work::Backup(BackupJob::Copy(copy)) => &copy.target,
+            Work::Backup(job @ (BackupJob::Verify { .. } | BackupJob::Place(_))) => {
+                single::agent(job)
+            }
             Work::Transfer(transfer) => &transfer.spare.agent,
         }
     }
@@ -329,8 +391,10 @@ impl Work {
                 &volumes.agent
             }
             (AgentRequest::ExportBackup(_), Work::Transfer(transfer)) => match &transfer.step {
-                TransferStep::CopyBackup(backup) => &backup.agent,
-                _ => unreachable!("only this step exports a backup"),
+                TransferStep::CopyBackup(backup) | TransferStep::LoadBackup(backup, _) => {
+                    &backup.agent
+                }
+                _ => unreachable!("only these steps export a backup"),
             },
             _ => self.target(),
         }
@@ -352,6 +416,7 @@ impl Work {
                     label: copy.label.clone(),
                     export: export(ticket),
                     wait: command_time.unwrap_or_default() + CALL_TIMEOUT,
+                    has_command: copy.command.is_some(),
                 })
             }
             (Work::Transfer(transfer), AgentResponse::Ticket(ticket)) => {
@@ -392,15 +457,25 @@ impl Work {
             {
                 CopyFailure::Source(on(&export.source))
             }
+            // The repository takes the role of the target.
+            AgentRequest::InPlace(_, PlaceWork::Store(..))
+                if error.kind != AgentErrorKind::Damaged =>
+            {
+                CopyFailure::Source(on(&call.agent))
+            }
             _ if call.agent.id == self.target().id => CopyFailure::Target(on(&call.agent)),
             _ => CopyFailure::Source(on(&call.agent)),
         }
     }
 
-    /// The request that reports the result of a job other than a listing.
+    /// The request that reports the result of a copy, a deletion or a transfer.
     fn report(&self, result: Result<u64, CopyFailure>) -> Request {
         match self {
-            Work::Backup(BackupJob::List { .. }) => unreachable!("a listing has another result"),
+            Work::Backup(
+                BackupJob::List { .. } | BackupJob::Verify { .. } | BackupJob::Place(_),
+            ) => {
+                unreachable!("this job has another result")
+            }
             Work::Backup(BackupJob::Copy(copy)) => Request::Backups(BackupRequest::Copied {
                 id: Arc::clone(&copy.label.id),
                 result,

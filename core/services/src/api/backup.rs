@@ -4,7 +4,7 @@
 //! [`BackupJob`]s to [`crate::AgentJobs`], which reports each result. A job is returned again until
 //! its result is reported, so a lost reply loses nothing.
 
-use super::DeletionCause;
+use super::{DeletionCause, PlaceJob, PlaceRequest, Repository};
 use crate::definition::PathId;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -48,12 +48,30 @@ pub struct Backup {
     pub label: BackupLabel,
     /// The app of the volumes. It may have been destroyed.
     pub app: PathId,
-    /// The agent that stores the backup.
+    /// The agent that stores the backup. For one in the place, the agent that made or found it.
     pub agent: Arc<Agent>,
-    /// The size of the archive.
+    /// The size of the archive, or of the files in the place. Zero if it is not known yet.
     pub bytes: u64,
     /// How the backup came into the records.
     pub origin: BackupOrigin,
+    /// Set if the backup is in the place outside the cluster.
+    #[serde(default)]
+    pub repository: Option<Repository>,
+    /// Whether a restore must load it.
+    #[serde(default)]
+    pub contents: BackupContents,
+}
+
+/// What kind of files a backup has.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BackupContents {
+    /// A command may have written them. A restore loads them if the definition says how.
+    #[default]
+    Unknown,
+    /// The volume's own files.
+    Files,
+    /// A command has written them, while the definition also had a command to load them.
+    Dump,
 }
 
 /// Whether a backup can be read now.
@@ -67,6 +85,8 @@ pub enum Availability {
     Unreachable,
     /// The agent responds, but does not have the backup.
     Missing,
+    /// The backup exists, but cannot be restored.
+    Damaged,
 }
 
 /// A backup, with its current state.
@@ -78,6 +98,12 @@ pub struct BackupView {
     pub availability: Availability,
     /// Set if its deletion was decided, and its agent has not confirmed that yet.
     pub deletion: Option<DeletionCause>,
+    /// When it was last read in full, without an error.
+    pub verified_at: Option<Wall>,
+    /// Whether it is about to be read, because a user has asked or a restore has failed.
+    pub is_verifying: bool,
+    /// Why it is damaged, or why it could not be read the last time.
+    pub problem: Option<String>,
 }
 
 /// The state of the backups of one attached volume.
@@ -93,6 +119,14 @@ pub struct BackupStatus {
     pub is_requested: bool,
     /// Why the last attempt failed. `None` after a success.
     pub failure: Option<String>,
+    /// What the attempt that is due does or waits for, in words that can follow "the backup".
+    pub activity: Option<String>,
+    /// What `tepui status` says about the backups of its app.
+    pub warning: Option<String>,
+    /// Whether its app asks for restore tests.
+    pub is_tested: bool,
+    /// When the last of those passed.
+    pub test_passed_at: Option<Wall>,
 }
 
 /// A backup as its agent lists it.
@@ -120,21 +154,25 @@ pub struct BackupCopy {
     pub label: BackupLabel,
     /// The agent that has the volumes.
     pub source: Arc<Agent>,
-    /// The agent that will store the backup.
+    /// The agent that will store the backup. With a `repository`, this is the source.
     pub target: Arc<Agent>,
+    /// Set if the backup goes to the place outside the cluster.
+    pub repository: Option<Repository>,
     /// The role of the volumes.
     pub role: Role,
     /// How many volumes the instance has.
     pub volumes: usize,
     /// The command that writes a copy of the first volume.
     pub command: Option<BackupCommand>,
+    /// What kind of files the backup will have.
+    pub contents: BackupContents,
     /// Whether a task uses the volumes. If not, the copy fails if one starts.
     pub is_live: bool,
     /// Whether a user requested the backup.
     pub is_manual: bool,
 }
 
-/// See [`crate::BackupPolicy::command`].
+/// One of the commands of a [`crate::BackupPolicy`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupCommand {
     /// The task in which the command runs.
@@ -159,6 +197,28 @@ pub enum BackupJob {
     Copy(Arc<BackupCopy>),
     /// Deletes a backup on its agent, and reports [`BackupRequest::Deleted`].
     Delete(Arc<Backup>),
+    /// Reads a backup in full, and reports [`BackupRequest::Verified`].
+    Verify {
+        /// The agent that reads it.
+        agent: Arc<Agent>,
+        /// The backup.
+        backup: Arc<Backup>,
+        /// Distinguishes this job from an earlier one for the same backup.
+        serial: u64,
+    },
+    /// Other work on the place outside the cluster.
+    Place(PlaceJob),
+}
+
+/// The result of reading a backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Verification {
+    /// It is complete, and has this size.
+    Good(u64),
+    /// It cannot be restored, for this reason.
+    Damaged(String),
+    /// The reading has failed for a reason that says nothing about the backup.
+    Failed(String),
 }
 
 /// Why an attempt made no backup.
@@ -166,7 +226,8 @@ pub enum BackupJob {
 pub enum CopyFailure {
     /// The agent with the volumes failed, or the command did.
     Source(String),
-    /// The agent that was to store the backup failed. The next attempt prefers another.
+    /// The agent that was to store the backup failed. The next attempt prefers another. For a
+    /// backup in the place, its repository is damaged.
     Target(String),
 }
 
@@ -202,4 +263,15 @@ pub enum BackupRequest {
     Make(PathId),
     /// A user deletes the backup with this id.
     Wipe(Arc<str>),
+    /// A user has the backup with this id read now.
+    Verify(Arc<str>),
+    /// The result of [`BackupJob::Verify`].
+    Verified {
+        /// The job's serial.
+        serial: u64,
+        /// What the agent has found.
+        result: Verification,
+    },
+    /// A request about the place outside the cluster.
+    Place(PlaceRequest),
 }

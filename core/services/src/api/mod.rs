@@ -8,6 +8,7 @@ mod error;
 mod hint;
 mod named;
 mod output;
+mod place;
 mod pod;
 mod probe;
 mod procedure;
@@ -20,8 +21,9 @@ mod volume;
 
 pub use adaptive::{Control, FailedDeployment, LoadView, Outcome, Phase, RolloutView, Traffic};
 pub use backup::{
-    Availability, Backup, BackupCommand, BackupCopy, BackupJob, BackupLabel, BackupListing,
-    BackupOrigin, BackupRequest, BackupStatus, BackupView, CopyFailure, StoredBackup,
+    Availability, Backup, BackupCommand, BackupContents, BackupCopy, BackupJob, BackupLabel,
+    BackupListing, BackupOrigin, BackupRequest, BackupStatus, BackupView, CopyFailure,
+    StoredBackup, Verification,
 };
 pub use deployment::{Action, ActionKind, AppDifference, Deployment, DeploymentId, DeploymentView};
 pub use error::{Error, Problem};
@@ -31,6 +33,10 @@ pub use named::{
     VolumeDifference,
 };
 pub use output::{Event, Output};
+pub use place::{
+    PendingRestore, PlaceJob, PlaceRequest, PlaceView, RecoveryRequest, RecoveryView, Repository,
+    SavedState, StateFailure, StoredSnapshot,
+};
 pub use pod::ContainerStatus;
 pub use probe::{
     CheckId, Probe, ProbeId, ProbeOutcome, ProbeProtocol, ProbeResult, ReadinessResult, Response,

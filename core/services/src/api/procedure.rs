@@ -20,6 +20,9 @@ pub const UPLOAD_LEASE: Duration = Duration::from_secs(30);
 pub enum ProcedureRequest {
     /// Starts a procedure. The answer to a dry run is [`super::Reply::Plan`].
     Start(Arc<ProcedureOrder>),
+    /// Starts the next restore test that is [due](crate::Services::has_due_test), on one of these
+    /// agents.
+    StartDueTest(Vec<AgentReport>),
     /// Undoes a procedure that has not swapped its volumes yet.
     Cancel(ProcedureId),
     /// Stops waiting for an agent to undo the exchange of a conversion that has ended. The
@@ -103,6 +106,8 @@ pub enum VolumeWork {
         /// scheduler choose.
         replace: Option<Vec<Arc<str>>>,
     },
+    /// Runs the [`crate::RestoreTest`] of an app or a named volume.
+    Test(PathId),
 }
 
 /// A named volume that a conversion creates.
@@ -147,7 +152,13 @@ impl VolumeWork {
                 ..
             } => Kind::Import,
             VolumeWork::Restore { .. } => Kind::Restore,
+            VolumeWork::Test(_) => Kind::TestRestore,
         }
+    }
+
+    /// Whether it restores a backup that the user need not upload.
+    pub(crate) const fn reads_backup(&self) -> bool {
+        matches!(self, VolumeWork::Restore { from, .. } if !from.is_uploaded())
     }
 
     /// The app or named volume that the work is about. `None` if the key of a move names neither.
@@ -157,7 +168,8 @@ impl VolumeWork {
             VolumeWork::Move { volume, .. } => PathId::of_volume(volume),
             VolumeWork::MoveNamed { volume: id, .. }
             | VolumeWork::Convert { from: id, .. }
-            | VolumeWork::Restore { app: id, .. } => Some(id.clone()),
+            | VolumeWork::Restore { app: id, .. }
+            | VolumeWork::Test(id) => Some(id.clone()),
         }
     }
 
@@ -168,6 +180,7 @@ impl VolumeWork {
             VolumeWork::Move { .. } | VolumeWork::MoveNamed { .. } | VolumeWork::Convert { .. } => {
                 false
             }
+            VolumeWork::Test(_) => true,
             VolumeWork::Restore {
                 app, from, agent, ..
             } => {
@@ -278,6 +291,9 @@ pub enum PlanWarning {
     SeveralLost(usize),
     /// The app has a spare with this key, which uses disk space.
     OtherSpare(Arc<str>),
+    /// The apps use these secrets, which were set after the backup. The data may have an earlier
+    /// password.
+    ChangedSecrets(Vec<String>),
 }
 
 /// Why a request about a procedure is refused.

@@ -133,6 +133,8 @@ pub enum Request {
         /// The ids of named volumes, or of apps for their own volumes.
         volumes: BTreeSet<PathId>,
     },
+    /// A request about the restore of all volumes after the loss of all hosts.
+    Recovery(super::RecoveryRequest),
 }
 
 /// A change to the desired state. It is applied atomically.

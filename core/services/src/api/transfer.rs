@@ -1,6 +1,6 @@
 //! The work that agents do for a procedure. [`crate::AgentJobs`] carries it out.
 
-use super::Backup;
+use super::{Backup, BackupCommand};
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -55,6 +55,10 @@ pub enum TransferStep {
     CopyVolumes(VolumeSet),
     /// Fills the spare from this backup.
     CopyBackup(Arc<Backup>),
+    /// Gives this backup, which is a dump, to the command that loads it into the spare.
+    LoadBackup(Arc<Backup>, BackupCommand),
+    /// Runs the command that checks the data in the spare.
+    CheckData(BackupCommand),
     /// Checks that a client has filled the spare.
     ConfirmUpload,
     /// Gives the directory of this volume to the spare. After a failure, it is unknown which of
@@ -85,6 +89,19 @@ impl TransferStep {
             | TransferStep::Exchange(_) => Phase::Copying,
             TransferStep::ExchangeBack(_) => Phase::Undoing,
             TransferStep::ConfirmUpload => Phase::Uploading,
+            TransferStep::LoadBackup(..) => Phase::Loading,
+            TransferStep::CheckData(_) => Phase::Checking,
+        }
+    }
+
+    /// The command that the spare's agent runs.
+    #[must_use]
+    pub const fn command(&self) -> Option<&BackupCommand> {
+        match self {
+            TransferStep::LoadBackup(_, command) | TransferStep::CheckData(command) => {
+                Some(command)
+            }
+            _ => None,
         }
     }
 }

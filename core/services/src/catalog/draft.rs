@@ -170,7 +170,7 @@ impl<'a> Draft<'a> {
             trimmed = super::volumes::keep_created(&mut app, current, granted);
             // A lower `keep` would delete backups, which no person has ordered.
             if let (Some(earlier), Some(newest)) = (&mut app.backup, &current.backup) {
-                earlier.keep = earlier.keep.max(newest.keep);
+                earlier.keep_like(newest);
             }
         }
         let before = trimmed.as_ref().or(before);

@@ -207,6 +207,12 @@ impl Catalog {
         self.apps.len()
     }
 
+    /// Like [`Self::app_versions`], but also for a named volume.
+    pub fn versions_of(&self, id: &PathId) -> Option<&[Version]> {
+        let listed = self.apps.get(id).or_else(|| self.volumes.get(id))?;
+        Some(&listed.versions)
+    }
+
     /// Returns the versions in an app's history, oldest first.
     pub fn app_versions(&self, id: &PathId) -> Option<&[Version]> {
         self.apps.get(id).map(|listed| &*listed.versions)

@@ -122,7 +122,7 @@ impl Draft<'_> {
             if self.is_revert {
                 // A lower `keep` would delete backups, which no person has ordered.
                 if let (Some(earlier), Some(newest)) = (&mut volume.backup, &before.app.backup) {
-                    earlier.keep = earlier.keep.max(newest.keep);
+                    earlier.keep_like(newest);
                 }
             } else if !volume.is_unsized_volume() {
                 let granted = (self.granted)(&id, 0).map(|size| size.milli().unsigned_abs() / 1000);
@@ -223,6 +223,7 @@ impl Draft<'_> {
                 Some(drafted) => drafted.as_ref().map(|drafted| &drafted.app),
                 None => self.catalog.app(id).map(|stored| &*stored.app),
             };
+            let needs_scratch = (volume.backup.iter()).any(crate::BackupPolicy::needs_scratch_task);
             let message = match app.filter(|app| app.access_to(&volume.id.shown()).is_some()) {
                 None => format!("must be an app that mounts this volume, but is {id}"),
                 // The command's files are in the sandbox, and a task that exceeds `disk` is killed.
@@ -230,7 +231,10 @@ impl Draft<'_> {
                     "{id} must have a `disk` of 0 or of at least the volume's size, to hold the \
                      files of backup.command"
                 ),
-                Some(_) => continue,
+                Some(app) => match app.obstacle_to_scratch().filter(|_| needs_scratch) {
+                    Some(why) => format!("{id} {why}"),
+                    None => continue,
+                },
             };
             problems.push(Problem::new("/backup/app", message).under(&wanted.place));
         }

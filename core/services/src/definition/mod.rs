@@ -18,9 +18,8 @@ mod version;
 pub use adaptive::{Autoscale, Rollout};
 pub(crate) use app::LABEL_BYTES_MAX;
 pub use app::{App, SECRET_RESTART_LABEL, SINGLE_INSTANCE_LABEL};
-pub use backup::BackupPolicy;
+pub use backup::{BackupPolicy, CalendarRetention, RestoreTest};
 pub use checks::{HealthCheck, HealthProtocol, ReadinessCheck};
-#[cfg(test)]
 pub(crate) use named::RESOURCE_PATH;
 pub use named::{Access, GroupVolume, UNSIZED_MIB, VolumeBackup};
 pub use naming::Naming;

@@ -33,6 +33,14 @@ impl App {
                 "named volumes",
                 self.has_mounts() || self.id.is_named_volume(),
             ),
+            (
+                "keepDaily, keepWeekly or keepMonthly",
+                (self.backup.iter()).any(|one| one.calendar != crate::CalendarRetention::NONE),
+            ),
+            (
+                "backup.restoreCommand or backup.test",
+                (self.backup.iter()).any(crate::BackupPolicy::needs_scratch_task),
+            ),
             ("stableIdentity", self.naming.has_identity),
             ("aliases", !self.naming.aliases.is_empty()),
             (

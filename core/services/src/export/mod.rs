@@ -71,7 +71,9 @@ fn owner(name: &str, value: &[u8]) -> Result<Owner, DecodeError> {
         | keys::ACME
         | keys::ACME_DIRECTORY
         | keys::BACKUP
+        | keys::BACKUP_PLACE
         | keys::BACKUP_SCHEDULE
+        | keys::RECOVERY
         | keys::CERTIFICATE
         | keys::HOST_SERVICES => Some(Owner::NotExported),
         _ if name == RESCUED => Some(Owner::Scheduler),
@@ -263,6 +265,14 @@ pub fn forget_missing_volumes(entries: &mut Entries) {
 #[must_use]
 pub fn app_of_entry(key: &str) -> Option<PathId> {
     PathId::parse(key.strip_prefix(keys::APP)?).ok()
+}
+
+/// The current repository of each app and named volume that has data.
+///
+/// # Errors
+/// If the record of the place for backups cannot be decoded.
+pub fn repositories(entries: &Entries) -> Result<Vec<crate::Repository>, DecodeError> {
+    crate::volumes::Volumes::stored_repositories(entries)
 }
 
 /// Whether the entries have the record of any procedure, running or ended.

@@ -174,13 +174,14 @@ impl Rewrite {
             if let Some(policy) = backup.as_mut().filter(|_| index > 0) {
                 // The command only writes a copy of the first volume.
                 policy.command = None;
+                policy.test = None;
             }
             let volume = GroupVolume {
                 name: String::new(),
                 size_mib: (!is_unsized)
                     .then(|| space.size_mib.max(granted_mib).max(UNSIZED_MIB + 1)),
                 backup: backup.map(|policy| VolumeBackup {
-                    app: policy.command.as_ref().map(|_| id.clone()),
+                    app: policy.has_commands().then(|| id.clone()),
                     policy,
                 }),
             };

@@ -14,6 +14,9 @@ pub(super) type Held = (PathId, Option<Arc<str>>);
 impl Record {
     fn held(&self, view: View<'_>) -> Vec<Held> {
         let mut held = Vec::new();
+        if self.is_test() {
+            return held;
+        }
         if self.hold == Hold::Nothing {
             // A named volume without data must not be created elsewhere meanwhile.
             let new = self.pairs.iter().filter(|pair| pair.source.is_none());

@@ -16,7 +16,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
-use tepui_core::ids::AgentId;
+use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::procedure::{Outcome, Phase, ProcedureId};
 use tepui_core::time::{Now, Time};
 
@@ -46,6 +46,12 @@ pub enum Order<'a> {
     },
     /// Ask the master whether this agent is lost.
     Probe(&'a AgentId),
+    /// Read the backup with this id again, because a restore from it has failed.
+    DoubtBackup(&'a str),
+    /// Kill the scratch task on this agent.
+    KillScratch(&'a TaskId, &'a AgentId),
+    /// Have the master repeat the offers that were declined.
+    RequestOffers,
     /// Delete this volume if it is still a spare.
     DeleteSpare(&'a Arc<str>),
     /// Attach a spare in place of `source`. [`Volumes::check_attach`] must have accepted that,
@@ -79,6 +85,23 @@ pub trait Host {
     /// Validates the change of a conversion, and returns the definitions of its new volumes, in
     /// their order.
     fn check_rewrite(&self, rewrite: &Rewrite, now: Now) -> Result<Vec<Arc<Definition>>, Error>;
+
+    /// Launches a scratch task of `app` on a spare, if this step's offers allow it. It gets the
+    /// number of the instance with the volume `original`.
+    fn launch_scratch(
+        &mut self,
+        app: &Definition,
+        spare: &str,
+        original: &str,
+        on: &AgentId,
+        now: Now,
+    ) -> Option<TaskId>;
+
+    /// Releases the CPUs and memory of a spare's scratch task. Returns false unless this step's
+    /// offers have the spare.
+    fn shrink_spare(&mut self, spare: &str, on: &AgentId, now: Now) -> bool;
+
+    fn random(&mut self) -> u32;
 
     /// What the app's tasks are waiting for.
     fn why_not_ready(&self, app: &PathId, now: Now) -> Option<String>;
@@ -124,6 +147,7 @@ impl Procedures {
     pub fn request(&mut self, request: ProcedureRequest, turn: &mut Turn<'_>) -> Answer {
         match request {
             ProcedureRequest::Start(order) => return self.start(&order, turn),
+            ProcedureRequest::StartDueTest(agents) => self.start_due_test(agents, turn),
             ProcedureRequest::Cancel(id) => self.cancel(&id, turn)?,
             ProcedureRequest::Abandon(id) => self.abandon(&id, turn)?,
             ProcedureRequest::Renew(id) => {
@@ -306,7 +330,24 @@ impl Procedures {
                 self.running[index].done.insert(spare);
             }
             Err(CopyFailure::Source(why) | CopyFailure::Target(why)) => {
-                self.end(index, Ending::failed(crate::plain_text(&why)), turn);
+                let mut why = crate::plain_text(&why);
+                let mut pairs = self.running[index].record.pairs.iter();
+                if let Some(pair) = pairs.find(|pair| pair.spare == spare)
+                    && let Some(backup) = pair
+                        .backup()
+                        .filter(|_| matches!(phase, Phase::Copying | Phase::Loading))
+                {
+                    let advice = turn
+                        .view()
+                        .volumes
+                        .advice_on_other_backup(backup, &pair.app);
+                    why = format!(
+                        "{}. The backup is now checked. {advice}",
+                        why.trim_end_matches('.')
+                    );
+                    turn.order(Order::DoubtBackup(&backup.label.id));
+                }
+                self.end(index, Ending::failed(why), turn);
             }
         }
     }

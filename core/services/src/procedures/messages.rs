@@ -42,7 +42,10 @@ impl Record {
             return self.sources().next().map(|one| place(&one.agent));
         }
         let backups = self.pairs.iter().filter_map(VolumePair::backup);
-        let mut hosts = Vec::from_iter(backups.map(|backup| place(&backup.agent)));
+        let mut hosts = Vec::from_iter(backups.map(|backup| match backup.repository {
+            Some(_) => String::from("the place for backups"),
+            None => place(&backup.agent),
+        }));
         hosts.sort();
         hosts.dedup();
         (!hosts.is_empty()).then(|| hosts.join(", "))
@@ -71,6 +74,11 @@ impl Record {
                 Some(format!("Handing the data over on {to}, without a copy."))
             }
             Phase::Copying => Some(format!("Copying from {} to {to}.", self.origin_name()?)),
+            Phase::Loading => Some(format!(
+                "Loading the dump from {} on {to}, in an instance without a network.",
+                self.origin_name()?
+            )),
+            Phase::Checking => Some(format!("Checking the data on {to}.")),
             Phase::Uploading => Some(format!(
                 "Copying to {to}. {} keeps its current data until that is done.",
                 self.subject()
@@ -172,6 +180,12 @@ impl Record {
             false => " It has no instance: `tepui scale` starts one.",
         };
         match (self.common.kind, &self.pairs[..]) {
+            (Kind::TestRestore, [only]) => {
+                format!(
+                    "The restore test of {app} has passed, with {}.",
+                    only.origin_text()
+                )
+            }
             (Kind::Move, _) if is_named => format!("Moved {app} to {to}."),
             (Kind::Move, _) => format!("Moved the volume of {app} to {to}.{idle}"),
             (Kind::Import, [_]) => format!("Imported the file into {app} on {to}.{idle}"),

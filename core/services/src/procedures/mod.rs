@@ -7,6 +7,8 @@
 //! | `Preparing` | the spares exist, and the agents have confirmed that the copy can start |
 //! | `Stopping` | no task is left on the sources, which are *held*: none starts there |
 //! | `Copying` | the target agent has fetched the data, or has exchanged the directories |
+//! | `Loading` | a command has loaded each dump, and its [`scratch`] task has stopped |
+//! | `Checking` | the command of a restore test has succeeded. The spare is then deleted |
 //! | `Uploading` | the agent confirms the client's upload |
 //! | `Starting` | the tasks are ready on the spares, which were swapped in at its beginning |
 //! | `Undoing` | the agent has undone the exchanges of a conversion |
@@ -36,6 +38,8 @@
 //! | [`progress`] | the phases, and the undoing |
 //! | [`obstacles`] | the changes that end a procedure |
 //! | [`conversion`] | the exchange of directories, and the new definitions |
+//! | [`scratch`] | the tasks that run commands on spares |
+//! | [`testing`] | the schedule and the results of restore tests |
 //! | [`holds`] | what stays stopped or closed |
 //! | [`messages`] | notes and results |
 //! | [`views`] | lists for users, the transfers, and the invariant |
@@ -49,7 +53,9 @@ mod plan;
 mod progress;
 mod record;
 mod scope;
+mod scratch;
 mod start;
+mod testing;
 mod views;
 
 pub use conversion::Rewrite;
@@ -58,6 +64,7 @@ pub use plan::agents_to_plan;
 pub use scope::Scope;
 
 use crate::api::{Error, RefusalReason, Transfer};
+use crate::definition::PathId;
 use crate::keys::{self, PROCEDURE};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -88,6 +95,7 @@ pub struct Procedures {
     held: BTreeSet<holds::Held>,
     /// When the master is next asked about the agents.
     next_probe: Option<Time>,
+    refusals: BTreeMap<PathId, testing::Refusal>,
 }
 
 /// A procedure that has not ended, with what only this leader knows.
@@ -101,6 +109,8 @@ struct Running {
     done: BTreeSet<Arc<str>>,
     /// Set until this leader's first step, if an earlier leader stored the record.
     inherited: Option<Inheritance>,
+    /// By the key of their spare.
+    scratch: BTreeMap<Arc<str>, scratch::ScratchTask>,
 }
 
 /// What has happened since an inherited record was stored.
@@ -154,6 +164,7 @@ impl Procedures {
                 wait_ends: None,
                 done: BTreeSet::new(),
                 inherited: Some(inherited),
+                scratch: BTreeMap::new(),
                 record,
             });
         }
@@ -186,9 +197,15 @@ impl Procedures {
     fn archive(&mut self, mut record: Record, turn: &mut Turn<'_>) {
         record.end_serial = self.ended.last().map_or(0, |last| last.end_serial + 1);
         record.store(turn.step);
+        self.forget_earlier_tests(&record, turn);
         self.ended.push(record);
-        if self.ended.len() > ENDED_MAX {
-            let oldest = self.ended.remove(0);
+        let view = turn.view();
+        let all = self.ended.iter().enumerate();
+        let mut ordinary = all.filter(|(_, one)| !Procedures::is_history(one, view));
+        if let Some((index, _)) = ordinary.next()
+            && ordinary.count() >= ENDED_MAX
+        {
+            let oldest = self.ended.remove(index);
             turn.step.delete(keys::key(PROCEDURE, &oldest.common.id));
         }
     }

@@ -3,6 +3,7 @@
 mod backups;
 mod capacity;
 mod conversion;
+mod scratch;
 mod sets;
 
 use super::{Host, Scope, View, place, refusal};
@@ -67,7 +68,7 @@ pub fn agents_to_plan(work: &VolumeWork, view: View<'_>) -> BTreeSet<AgentId> {
             owners.retain(PathId::is_named_volume);
         }
         VolumeWork::MoveNamed { to, .. } => drop(agents.insert(to.clone())),
-        VolumeWork::Convert { .. } => {}
+        VolumeWork::Convert { .. } | VolumeWork::Test(_) => {}
         VolumeWork::Restore {
             app, from, agent, ..
         } => {
@@ -170,7 +171,9 @@ pub(super) fn plan(
         VolumeWork::Convert { to, is_unsized, .. } => {
             planner.plan_conversion(to, *is_unsized, host, now)?
         }
+        VolumeWork::Test(_) => planner.plan_test()?.into(),
     };
+    planner.check_runners(&planned.plan)?;
     view.volumes.check_spares(planned.plan.copies.len())?;
     Ok(planned)
 }
@@ -432,7 +435,8 @@ impl<'a> Planner<'a> {
         let target = self.target(id, "--agent")?;
         // On the same agent, the new instance reuses the CPUs and memory of the previous one.
         let stays = replaced.is_some_and(|(_, agent)| agent.id == *id);
-        self.refuse_unfit(target, self.app.instances > 0 && !stays)?;
+        let starts_instance = self.app.instances > 0 && !stays;
+        self.refuse_unfit(target, starts_instance || self.loader(self.app).is_some())?;
         Ok(target)
     }
 }

@@ -1,7 +1,7 @@
 //! Takes one procedure through its phases, and undoes it.
 
 use super::record::{DataOrigin, Ending, Hold, Record, SourceVolume, VolumePair};
-use super::{Inheritance, Order, Running, Turn, View};
+use super::{Host, Inheritance, Order, Running, Turn, View};
 use crate::api::UPLOAD_LEASE;
 use crate::definition::PathId;
 use alloc::collections::BTreeSet;
@@ -33,7 +33,13 @@ impl Running {
         if let Some(why) = self.record.obstacle(turn.view()) {
             return Some(Ending::failed(why));
         }
-        while self.complete_phase(turn) {
+        loop {
+            if let Err(why) = self.drive_scratch(turn) {
+                return Some(Ending::failed(why));
+            }
+            if !self.complete_phase(turn) {
+                break;
+            }
             match self.record.next_phase() {
                 None => {
                     let outcome = Outcome::Succeeded;
@@ -56,12 +62,16 @@ impl Running {
         self.record.term = turn.view().apps.term;
         self.record.store(turn.step);
         self.start_waiting(turn.now);
+        let is_filling = matches!(
+            self.record.common.phase,
+            Phase::Copying | Phase::Loading | Phase::Checking
+        );
         let why = match inherited {
             Inheritance::Rescue => "the masters were restored from a backup",
             Inheritance::EarlierRelease => "a scheduler of an earlier release has led meanwhile",
             // An exchange can be repeated.
             Inheritance::Election if self.record.is_unsettled() => return None,
-            Inheritance::Election if self.record.common.phase != Phase::Copying => return None,
+            Inheritance::Election if !is_filling => return None,
             Inheritance::Election => return self.restart_copy(turn).err().map(Ending::failed),
         };
         let ending = Ending::failed(why.into());
@@ -105,6 +115,9 @@ impl Running {
                 turn.order(Order::ProtectSpare(&pair.spare));
             }
         }
+        if matches!(phase, Phase::Loading | Phase::Checking) {
+            turn.order(Order::RequestOffers);
+        }
         if let Some(text) = record.announcement(turn.view()) {
             record.common.note(turn.now.wall, &text);
         }
@@ -113,7 +126,7 @@ impl Running {
         self.start_waiting(turn.now);
     }
 
-    fn start_waiting(&mut self, now: Now) {
+    pub(super) fn start_waiting(&mut self, now: Now) {
         let record = &self.record;
         let limit = match record.common.phase {
             _ if !record.common.is_running() => None,
@@ -148,6 +161,7 @@ impl Running {
                     && !record.awaits_backup(view)
             }
             Phase::Starting => !record.awaits_stop(view) && record.late_app(view).is_none(),
+            Phase::Loading if !record.is_test() && !self.scratch.is_empty() => false,
             _ => self.has_all_transfers(),
         }
     }
@@ -194,12 +208,18 @@ impl Running {
         }
         Some(Ending {
             outcome: Outcome::TimedOut,
-            why: format!("timed out: {}", self.record.waits_for(turn.host, now)),
+            why: format!("timed out: {}", self.waits_for(turn.host, now)),
         })
+    }
+
+    /// What the current phase is waiting for.
+    pub(super) fn waits_for(&self, host: &dyn Host, now: Now) -> String {
+        (self.scratch_wait()).unwrap_or_else(|| self.record.waits_for(host, now))
     }
 
     /// Sets the result. Before the swap, also deletes the spares.
     pub(super) fn finish(self, ending: &Ending, turn: &mut Turn<'_>) -> Record {
+        self.kill_scratch(turn);
         let mut record = self.record;
         assert!(!record.is_unsettled(), "a spare may have the only copy");
         let text = record.result(ending, turn.view());
@@ -268,28 +288,31 @@ fn is_serving(id: &PathId, view: View<'_>) -> bool {
 impl Record {
     /// The phase after the current one. `None` after the last.
     fn next_phase(&self) -> Option<Phase> {
-        let order = match self.reads_sources() {
-            true => [
+        let order: &[Phase] = match self.reads_sources() {
+            true => &[
                 Phase::Preparing,
                 Phase::Stopping,
                 Phase::Copying,
                 Phase::Uploading,
                 Phase::Starting,
             ],
-            false => [
+            false => &[
                 Phase::Preparing,
                 Phase::Copying,
+                Phase::Loading,
+                Phase::Checking,
                 Phase::Uploading,
                 Phase::Stopping,
                 Phase::Starting,
             ],
         };
         let later = order
-            .into_iter()
+            .iter()
+            .copied()
             .skip_while(|phase| *phase != self.common.phase);
         later.skip(1).find(|phase| match phase {
             Phase::Stopping => self.reads_sources() || !self.closed.is_empty(),
-            Phase::Starting => true,
+            Phase::Starting => !self.is_test(),
             _ => self.pairs.iter().any(|pair| pair.has_work_in(*phase)),
         })
     }

@@ -2,6 +2,7 @@
 
 use super::Scope;
 use super::conversion::Conversion;
+use super::scratch::ScratchWork;
 use crate::Writes;
 use crate::api::{Absence, Backup, ExchangedVolume};
 use crate::definition::{PathId, Version};
@@ -87,6 +88,8 @@ pub(super) struct VolumePair {
     pub spare: Arc<str>,
     pub origin: DataOrigin,
     pub is_unsized: bool,
+    #[serde(default)]
+    pub scratch: Option<ScratchWork>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -122,8 +125,10 @@ impl Ending {
 impl VolumePair {
     /// Whether an agent must do or confirm something for this spare in `phase`.
     pub fn has_work_in(&self, phase: Phase) -> bool {
+        let has_command = |phase| self.scratch.iter().any(|one| one.text_in(phase).is_some());
         match self.origin {
-            _ if phase == Phase::Preparing => true,
+            _ if phase == Phase::Preparing || has_command(phase) => true,
+            _ if has_command(Phase::Loading) => false,
             DataOrigin::Source | DataOrigin::Backup(_) => phase == Phase::Copying,
             DataOrigin::Upload => phase == Phase::Uploading,
             DataOrigin::Nowhere => false,

@@ -82,7 +82,7 @@ impl View<'_> {
     }
 
     /// The current definition, or the last one of an unused volume.
-    pub(super) fn definition(self, id: &PathId) -> Option<Arc<Definition>> {
+    pub fn definition(self, id: &PathId) -> Option<Arc<Definition>> {
         match self.is_unused(id) {
             true => self.volumes.unused_definition(id, self.apps),
             false => self.apps.catalog.app(id).cloned(),

@@ -4,11 +4,12 @@ use super::conversion::Conversion;
 use super::interface::conflict_with;
 use super::plan::{self, Planned};
 use super::record::{DataOrigin, Ending, Hold, Record, SourceVolume, VolumePair};
+use super::scratch::ScratchWork;
 use super::{Procedures, Running, Scope, Turn, refusal};
 use crate::api::{Answer, PlannedCopy, ProcedureOrder, RefusalReason, Reply, VolumeWork};
 use crate::definition::PathId;
 use crate::service::VolumeHosts;
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -32,9 +33,14 @@ impl Procedures {
         // If the host of an unsettled conversion is lost, a restore is the way out.
         let replaces_data = matches!(kind, Kind::Restore | Kind::Import);
         let is_in_the_way = |record: &&Record| {
-            record.scope.overlaps(&scope) && (record.common.is_running() || !replaces_data)
+            let yields = record.is_test() && kind != Kind::TestRestore;
+            record.scope.overlaps(&scope)
+                && (record.common.is_running() || !replaces_data)
+                && !yields
         };
-        if let Some(other) = self.before_swap().find(is_in_the_way) {
+        let all = self.running.iter().map(|running| &running.record);
+        let mut rivals = all.filter(|one| !one.has_swapped() || kind == Kind::TestRestore);
+        if let Some(other) = rivals.find(is_in_the_way) {
             let what = format!("is changing a volume of {}", other.subject());
             return Err(conflict_with(other, &what));
         }
@@ -45,6 +51,13 @@ impl Procedures {
         let planned = plan::plan(order, &scope, &*turn.host, turn.now)?;
         if order.dry_run {
             return Ok(Reply::Plan(Arc::new(planned.plan)));
+        }
+        self.refusals.retain(|id, _| !scope.owners.contains(id));
+        let is_test = |one: &Running| one.record.is_test() && one.record.scope.overlaps(&scope);
+        while let Some(index) = self.running.iter().position(is_test) {
+            let outcome = Outcome::Cancelled;
+            let why = format!("the test has made way for the operation {id}");
+            self.end(index, Ending { outcome, why }, turn);
         }
         // An earlier procedure that only waits for its tasks cannot be cancelled, and must not
         // prevent the restore that repairs the app.
@@ -86,6 +99,7 @@ impl Procedures {
             wait_ends: None,
             done: BTreeSet::new(),
             inherited: None,
+            scratch: BTreeMap::new(),
         };
         running.enter(Phase::Preparing, turn);
         self.running.push(running);
@@ -111,7 +125,10 @@ fn first_record(
     );
     let subjects: Vec<String> = named.iter().map(|id| id.shown()).collect();
     let mut versions = Vec::new();
-    for id in named.into_iter().chain(&plan.apps) {
+    // The app that runs the commands of a named volume.
+    let runner = (view.apps.catalog.app(&subject)).and_then(|one| one.app.backup_app());
+    let runner = runner.filter(|_| order.work.kind() == Kind::TestRestore);
+    for id in named.into_iter().chain(&plan.apps).chain(runner) {
         if let Some(definition) = view.apps.catalog.app(id) {
             versions.push((id.clone(), definition.last_config_change_at));
         }
@@ -192,6 +209,7 @@ fn add_pair(
                 .add_spare(definition, target, time, turn.now, turn.step),
             origin: DataOrigin::Exchange(exchanged.clone()),
             is_unsized: definition.app.is_unsized_volume(),
+            scratch: None,
         };
     }
     let origin = match (order.work.kind(), backup) {
@@ -201,7 +219,9 @@ fn add_pair(
         (_, None) => DataOrigin::Upload,
     };
     let definition = turn.view().definition(app).expect("it was planned");
+    let scratch = |backup: &Arc<_>| ScratchWork::of(&definition.app, backup, order.work.kind());
     VolumePair {
+        scratch: backup.as_ref().and_then(scratch),
         is_unsized: definition.app.is_unsized_volume(),
         app: app.clone(),
         source,

@@ -2,7 +2,7 @@
 
 use super::holds::is_applied;
 use super::record::{DataOrigin, Record, VolumePair};
-use super::{Host, Procedures, View};
+use super::{Host, Procedures, Running, View};
 use crate::api::{Transfer, TransferStep, VolumeProcedure, VolumeSet};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -26,13 +26,19 @@ impl Procedures {
 
     /// All procedures, in the order of their start.
     pub fn list(&self, host: &dyn Host, now: Now) -> Vec<VolumeProcedure> {
-        let mut all = Vec::from_iter(self.records().map(|record| record.shown(host, now)));
+        let mut all = Vec::from_iter(self.records().map(|record| self.shown(record, host, now)));
         all.sort_by_key(|one| one.view.procedure.started_at);
         all
     }
 
     pub fn get(&self, id: &ProcedureId, host: &dyn Host, now: Now) -> Option<VolumeProcedure> {
-        Some(self.record(id)?.shown(host, now))
+        Some(self.shown(self.record(id)?, host, now))
+    }
+
+    fn shown(&self, record: &Record, host: &dyn Host, now: Now) -> VolumeProcedure {
+        let mut all = self.running.iter().filter(|_| record.common.is_running());
+        let running = all.find(|one| one.record.common.id == record.common.id);
+        record.shown(running.map(|one| one.waits_for(host, now)), host.view())
     }
 
     pub fn transfers(&self) -> &[Arc<Transfer>] {
@@ -50,13 +56,16 @@ impl Procedures {
     pub fn agents(&self) -> BTreeMap<AgentId, ProcedureId> {
         let mut agents = BTreeMap::new();
         // An unsettled conversion that has ended must not prevent the removal of its lost host.
-        for record in self.before_swap().filter(|one| one.common.is_running()) {
+        // A test ends by itself if its agent is drained.
+        let running = self.before_swap().filter(|one| one.common.is_running());
+        for record in running.filter(|one| !one.is_test()) {
             let id = &record.common.id;
             agents.insert(record.target.clone(), id.clone());
             for source in record.sources().filter(|_| record.reads_sources()) {
                 agents.insert(source.agent.id.clone(), id.clone());
             }
-            for backup in record.pairs.iter().filter_map(VolumePair::backup) {
+            let backups = record.pairs.iter().filter_map(VolumePair::backup);
+            for backup in backups.filter(|backup| backup.repository.is_none()) {
                 agents.insert(backup.agent.id.clone(), id.clone());
             }
         }
@@ -84,8 +93,10 @@ impl Procedures {
             let pairs = record.pairs.iter();
             let due =
                 pairs.filter(|one| one.has_work_in(phase) && !running.done.contains(&one.spare));
+            let runs_commands = matches!(phase, Phase::Loading | Phase::Checking);
+            let due = due.filter(|pair| !runs_commands || running.command_for(pair).is_some());
             for pair in due.take(TRANSFERS_MAX) {
-                if let Some(step) = record.transfer_step(pair, view)
+                if let Some(step) = running.transfer_step(pair, view)
                     && let Some(spare) = record.spare(pair, view)
                 {
                     transfers.push(Arc::new(Transfer {
@@ -135,6 +146,19 @@ impl Procedures {
     }
 }
 
+impl Running {
+    fn transfer_step(&self, pair: &VolumePair, view: View<'_>) -> Option<TransferStep> {
+        match self.record.common.phase {
+            Phase::Loading => Some(TransferStep::LoadBackup(
+                Arc::clone(pair.backup()?),
+                self.command_for(pair)?,
+            )),
+            Phase::Checking => self.command_for(pair).map(TransferStep::CheckData),
+            _ => self.record.transfer_step(pair, view),
+        }
+    }
+}
+
 impl Record {
     fn spare(&self, pair: &VolumePair, view: View<'_>) -> Option<VolumeSet> {
         let recorded = view.volumes.spare(&pair.spare, view.apps);
@@ -178,7 +202,7 @@ impl Record {
         view.volumes.spare(&self.pairs.first()?.spare, view.apps)
     }
 
-    fn shown(&self, host: &dyn Host, now: Now) -> VolumeProcedure {
+    fn shown(&self, waits_for: Option<String>, view: View<'_>) -> VolumeProcedure {
         let is_running = self.common.is_running();
         let keys = |pair: &VolumePair| {
             let source = pair.source.as_ref().map(|source| Arc::clone(&source.key));
@@ -187,7 +211,7 @@ impl Record {
         VolumeProcedure {
             view: ProcedureView {
                 procedure: self.common.clone(),
-                waits_for: is_running.then(|| self.waits_for(host, now)),
+                waits_for,
                 can_cancel: is_running
                     && !self.has_swapped()
                     && self.common.phase != Phase::Undoing,
@@ -197,7 +221,7 @@ impl Record {
             backup: self.backup().cloned(),
             target: self.target.clone(),
             volumes: self.pairs.iter().map(keys).collect(),
-            upload: self.upload(host.view()),
+            upload: self.upload(view),
             is_unsized: self.pairs.first().is_some_and(|pair| pair.is_unsized),
             is_unsettled: self.is_unsettled(),
         }

@@ -4,7 +4,7 @@ use super::{Services, Turn};
 use crate::api::{self, Task};
 use crate::definition::PathId;
 use crate::routing::Input as ToRouting;
-use crate::service::{Service, Timer};
+use crate::service::{Service, Timer, is_scratch};
 use crate::volumes::{Input as ToVolumes, Volumes};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -64,7 +64,9 @@ impl Services {
             Event::LaunchDropped { task_ids } => {
                 let why = "The launch was not sent: the connection to the master had ended.";
                 for task_id in task_ids {
-                    if let Some(id) = PathId::of_task(task_id) {
+                    if is_scratch(task_id) {
+                        self.procedures.on_scratch_dropped(task_id);
+                    } else if let Some(id) = PathId::of_task(task_id) {
                         self.touch_service(&id, turn, |service, cx| {
                             service.give_up(
                                 &Task::instance_of(task_id),
@@ -137,6 +139,9 @@ impl Services {
     /// agent's state. Any other task is unknown, and is killed if it is still running.
     fn on_status(&mut self, status: &TaskStatus, turn: &mut Turn<'_>) {
         let task_id = &status.task_id;
+        if is_scratch(task_id) {
+            return self.on_scratch_status(status, turn.now);
+        }
         let instance = Task::instance_of(task_id);
         if let Some(task) = self.task(&instance).cloned() {
             self.take_notice(&task, status, turn.now.wall);

@@ -25,6 +25,7 @@ mod placement;
 mod pods;
 mod procedures;
 mod read;
+mod recovery;
 mod requests;
 mod roles;
 mod routing;
@@ -144,6 +145,7 @@ impl Services {
         self.shared.named.publish(turn.step);
         let awaits_volumes = self.volumes.awaits_volumes()
             || self.shared.named.wants_offers()
+            || self.procedures.wants_offers()
             || self.volumes.misses_named_volume(self.apps_for_volumes());
         let shared = &mut self.shared;
         let calls = &mut turn.step.calls;
@@ -415,6 +417,7 @@ impl Replicated for Services {
                     | Change::RevertGroup(..)
             ),
             Request::Procedures(ProcedureRequest::Start(order)) => !order.dry_run,
+            Request::Procedures(ProcedureRequest::StartDueTest(_)) => true,
             other => matches!(other, Request::Subscribe(_) | Request::Spare(..)),
         }
     }
@@ -469,6 +472,8 @@ impl Replicated for Services {
                 .flat_map(|task| task.mesos_ids());
             tasks.extend(ids.map(|id| (id, Some(agent_id.clone()))));
         }
+        let scratch = self.procedures.scratch_tasks();
+        tasks.extend(scratch.filter(|(task_id, _)| !self.shared.kills.contains(task_id)));
         let kills = self.shared.kills.tasks();
         tasks.extend(kills.filter(|(task_id, _)| self.task(task_id).is_none()));
         tasks

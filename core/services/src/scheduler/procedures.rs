@@ -3,18 +3,23 @@
 
 use super::{Services, Turn};
 use crate::Writes;
-use crate::api::{Answer, Error, ProcedureRequest, Transfer, VolumeProcedure, VolumeWork};
+use crate::api::{
+    Answer, Error, PlanWarning, ProcedureRequest, Transfer, VolumePlan, VolumeProcedure, VolumeWork,
+};
 use crate::definition::{Definition, PathId};
 use crate::procedures::{self, Host, Order, Procedures, Rewrite, View};
+use crate::service::ScratchVolume;
 use crate::volumes::Input as ToVolumes;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
-use tepui_core::ids::AgentId;
+use tepui_core::ids::{AgentId, TaskId};
+use tepui_core::model::{TaskState, TaskStatus};
 use tepui_core::procedure::ProcedureId;
-use tepui_core::time::Now;
+use tepui_core::time::{Now, Wall};
+use tepui_workload::Needs;
 
 impl Host for Services {
     fn view(&self) -> View<'_> {
@@ -62,6 +67,12 @@ impl Host for Services {
                 });
             }
             Order::Probe(agent_id) => self.tell_volumes(ToVolumes::Probe(agent_id), turn),
+            Order::DoubtBackup(id) => self.tell_volumes(ToVolumes::RestoreFailed(id), turn),
+            Order::KillScratch(task_id, agent_id) => {
+                let kills = &mut self.shared.kills;
+                kills.add(task_id.clone(), Some(agent_id.clone()), now.mono);
+            }
+            Order::RequestOffers => self.shared.pool.wake(),
             Order::DeleteSpare(key) => self.tell_volumes(ToVolumes::DeleteSpare(key), turn),
             Order::Swap {
                 spare,
@@ -115,6 +126,38 @@ impl Host for Services {
         self.new_volumes_of(rewrite, now)
     }
 
+    fn launch_scratch(
+        &mut self,
+        app: &Definition,
+        spare: &str,
+        original: &str,
+        on: &AgentId,
+        now: Now,
+    ) -> Option<TaskId> {
+        let owner = Host::view(self).definition(&PathId::of_volume(spare)?)?;
+        let volume = ScratchVolume {
+            key: spare,
+            agent_id: on,
+            owner: &owner,
+            original,
+        };
+        let service = self.services.get(&app.app.id)?;
+        service.launch_scratch(app, &volume, now, &mut self.shared)
+    }
+
+    fn shrink_spare(&mut self, spare: &str, on: &AgentId, now: Now) -> bool {
+        let pool = &mut self.shared.pool;
+        let is_offered = pool.offers_volume(spare, on) == Some(true);
+        if is_offered {
+            pool.fit(now, spare, on, &Needs::default(), None);
+        }
+        is_offered
+    }
+
+    fn random(&mut self) -> u32 {
+        self.shared.rng.next_u64() as u32
+    }
+
     fn why_not_ready(&self, app: &PathId, now: Now) -> Option<String> {
         self.why_pending(now, app)
     }
@@ -151,8 +194,44 @@ impl Services {
         self.with_procedures(turn, Procedures::advance);
     }
 
+    /// Kills a scratch task that no procedure needs, such as one of an earlier leader.
+    pub(super) fn on_scratch_status(&mut self, status: &TaskStatus, now: Now) {
+        let is_needed = self.procedures.on_scratch_status(status);
+        if status.state.is_over() || status.state == TaskState::Unreachable {
+            // Its spare can only be shrunk or destroyed through an offer.
+            self.shared.sweep(now);
+        } else if !is_needed {
+            let kills = &mut self.shared.kills;
+            kills.add(status.task_id.clone(), status.agent_id.clone(), now.mono);
+        }
+    }
+
+    /// Whether the driver must send [`ProcedureRequest::StartDueTest`].
+    #[must_use]
+    pub fn has_due_test(&self, now: Now) -> bool {
+        self.procedures.due_test(now, Host::view(self)).is_some()
+    }
+
     pub(super) fn check_procedures(&self) -> Result<(), String> {
         self.procedures.check(Host::view(self))
+    }
+
+    /// The warning about the secrets that are newer than a backup of this plan, if there are any.
+    /// `set_at` tells when a secret got its value, which only the masters know.
+    #[must_use]
+    pub fn warning_about_secrets(
+        &self,
+        plan: &VolumePlan,
+        set_at: &BTreeMap<String, Wall>,
+    ) -> Option<PlanWarning> {
+        let backups = plan.copies.iter().filter_map(|copy| copy.backup.as_ref());
+        let taken_at = backups.map(|backup| backup.label.taken_at).min()?;
+        let ids = plan.copies.iter().map(|copy| &copy.app).chain(&plan.apps);
+        let apps = ids.filter_map(|id| self.catalog.app(id));
+        let mut names = BTreeSet::from_iter(apps.flat_map(|one| one.app.secrets.names()));
+        names.retain(|name| set_at.get(*name).is_some_and(|at| *at > taken_at));
+        let names = Vec::from_iter(names.into_iter().map(String::from));
+        (!names.is_empty()).then_some(PlanWarning::ChangedSecrets(names))
     }
 
     /// The running procedures about volumes and the latest ones that have ended, oldest first.

@@ -103,6 +103,7 @@ impl Services {
                 return self.ask_volumes(volumes::Request::Backups(request, needed), turn);
             }
             Request::Procedures(request) => return self.ask_procedures(request, turn),
+            Request::Recovery(request) => return self.ask_recovery(request, turn),
             Request::StoreMoves => self.store_moves(turn),
             Request::StoreMissingVolumes(keys) => super::export::store_missing(&keys, turn),
             // The simulator dictates the agents of the next launches.

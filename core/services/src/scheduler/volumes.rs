@@ -181,7 +181,10 @@ impl Services {
     /// Lists all problems with volumes that need an operator's attention, critical ones first.
     #[must_use]
     pub fn data_warnings(&self) -> Vec<DataWarning> {
-        self.volumes.data_warnings(self.apps_for_volumes())
+        let mut warnings = self.volumes.data_warnings(self.apps_for_volumes());
+        let view = crate::procedures::Host::view(self);
+        warnings.extend(self.procedures.test_warnings(view));
+        warnings
     }
 
     /// The deletions that agents have not carried out yet.
@@ -228,6 +231,9 @@ impl Services {
     /// Lists the attached volumes that have or need backups.
     #[must_use]
     pub fn backup_statuses(&self) -> Vec<BackupStatus> {
-        self.volumes.backup_statuses(self.apps_for_volumes())
+        let mut statuses = self.volumes.backup_statuses(self.apps_for_volumes());
+        let view = crate::procedures::Host::view(self);
+        self.procedures.add_test_results(&mut statuses, view);
+        statuses
     }
 }

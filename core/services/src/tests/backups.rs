@@ -1,5 +1,11 @@
 //! Tests when backups are made and deleted, and which one a restore uses.
 
+mod dumps;
+mod good;
+mod place;
+mod recovery;
+mod storage;
+
 use super::hosts::{DAY, Host, sized};
 use super::*;
 use alloc::collections::BTreeMap;
@@ -14,8 +20,18 @@ struct Site {
     host: Host,
     /// The backups on the disks, each with its host name.
     files: BTreeMap<Arc<str>, (String, StoredBackup)>,
+    storage: storage::Storage,
     is_failing: bool,
+    /// The hosts that fail to store a backup.
+    full: Vec<String>,
+    /// The ids of the files whose contents are damaged.
+    damaged: Vec<Arc<str>>,
+    /// The size of the next backup.
+    bytes: u64,
+    free_bytes: u64,
     attempts: usize,
+    /// The ids of the backups that were read, in order.
+    read: Vec<Arc<str>>,
 }
 
 fn db(keep: u32) -> App {
@@ -27,6 +43,11 @@ fn db(keep: u32) -> App {
     app
 }
 
+fn hangs(job: &BackupJob) -> bool {
+    let is_endless = |command: &BackupCommand| command.text == "sleep 99999";
+    matches!(job, BackupJob::Copy(copy) if copy.command.as_ref().is_some_and(is_endless))
+}
+
 impl Site {
     fn with(others: &[&str]) -> Site {
         let mut host = Host::with(&db(2));
@@ -36,8 +57,14 @@ impl Site {
         let mut site = Site {
             host,
             files: BTreeMap::new(),
+            storage: storage::Storage::default(),
             is_failing: false,
+            full: Vec::new(),
+            damaged: Vec::new(),
+            bytes: 9,
+            free_bytes: 1000,
             attempts: 0,
+            read: Vec::new(),
         };
         site.run(8);
         site
@@ -55,14 +82,20 @@ impl Site {
     fn run(&mut self, seconds: usize) {
         for _ in 0..seconds {
             self.host.run(1);
-            let Reply::BackupJobs(jobs) = self.ask(BackupRequest::Poll) else {
-                panic!("a poll returns jobs");
-            };
-            for job in jobs {
-                let result = self.carry_out(job);
-                self.ask(result);
+            for job in self.poll() {
+                if !hangs(&job) {
+                    let result = self.carry_out(job);
+                    self.ask(result);
+                }
             }
         }
+    }
+
+    fn poll(&mut self) -> Vec<BackupJob> {
+        let Reply::BackupJobs(jobs) = self.ask(BackupRequest::Poll) else {
+            panic!("a poll returns jobs");
+        };
+        jobs
     }
 
     fn pass(&mut self, time: Duration) {
@@ -76,7 +109,7 @@ impl Site {
                 let own = (self.files.values()).filter(|(host, _)| *host == agent.hostname);
                 let listing = BackupListing {
                     backups: own.map(|(_, stored)| stored.clone()).collect(),
-                    free_bytes: 1000,
+                    free_bytes: self.free_bytes,
                 };
                 BackupRequest::Listed {
                     agent_id: agent.id.clone(),
@@ -89,14 +122,16 @@ impl Site {
                 let id = Arc::clone(&copy.label.id);
                 let result = if self.is_failing {
                     Err(CopyFailure::Source("the command exited".into()))
-                } else if self.responds(&copy.target.id) {
+                } else if copy.repository.is_some() {
+                    self.storage.store(&copy).map(|()| self.bytes)
+                } else if self.responds(&copy.target.id)
+                    && !self.full.contains(&copy.target.hostname)
+                {
                     let label = copy.label.clone();
-                    let file = (
-                        copy.target.hostname.clone(),
-                        StoredBackup { label, bytes: 9 },
-                    );
+                    let bytes = self.bytes;
+                    let file = (copy.target.hostname.clone(), StoredBackup { label, bytes });
                     self.files.insert(Arc::clone(&id), file);
-                    Ok(9)
+                    Ok(bytes)
                 } else {
                     Err(CopyFailure::Target("no response".into()))
                 };
@@ -109,6 +144,20 @@ impl Site {
                     self.files.remove(&id);
                 }
                 BackupRequest::Deleted { id, is_done }
+            }
+            BackupJob::Verify { backup, serial, .. } => {
+                let id = &backup.label.id;
+                self.read.push(Arc::clone(id));
+                let result = match &backup.repository {
+                    Some(repository) => self.storage.verify(repository, &backup),
+                    None if self.damaged.contains(id) => Verification::Damaged("a bad sum".into()),
+                    None => Verification::Good(backup.bytes),
+                };
+                BackupRequest::Verified { serial, result }
+            }
+            BackupJob::Place(job) => {
+                let now = self.host.bench.now.wall;
+                BackupRequest::Place(self.storage.carry_out(job, now))
             }
         }
     }
@@ -371,6 +420,16 @@ fn only_a_change_that_can_push_backups_out_endangers_them() {
     assert!(!endangers(|policy| policy.keep = 3));
     let without = sized("/db", 100, 100);
     assert!(!services.endangers_backups(Some(&db(2)), &without));
+    assert!(services.endangers_backups(Some(&without), &db(1)));
+}
+
+#[test]
+fn a_schedule_that_was_removed_can_be_put_back_without_endangering_backups() {
+    let mut site = Site::with(&["b"]);
+    let without = sized("/db", 100, 100);
+    site.host.change(put(&without));
+    let services = &site.host.bench.services;
+    assert!(!services.endangers_backups(Some(&without), &db(2)));
     assert!(services.endangers_backups(Some(&without), &db(1)));
 }
 

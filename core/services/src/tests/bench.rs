@@ -222,7 +222,9 @@ impl Bench {
     fn apply(&mut self, operation: OfferOperation) {
         for task in operation.tasks() {
             let instance = Task::instance_of(&task.task_id);
-            assert!(self.entries.contains_key(&format!("task:{instance}")));
+            let is_stored = self.entries.contains_key(&format!("task:{instance}"));
+            // A new leader kills a scratch task, so it needs no record.
+            assert_ne!(is_stored, service::is_scratch(&task.task_id));
             self.launched.push(Arc::clone(task));
         }
         match operation {

@@ -40,7 +40,7 @@ fn restore_of(app: PathId, from: RestoreSource) -> VolumeWork {
 }
 
 impl Host {
-    pub(super) fn order(&self, work: VolumeWork) -> ProcedureOrder {
+    pub(super) fn agent_reports(&self) -> Vec<AgentReport> {
         let report = |machine: &hosts::Machine| AgentReport {
             agent: Arc::new(Agent {
                 id: machine.agent_id.clone(),
@@ -60,6 +60,10 @@ impl Host {
                 gpus: 0,
             },
         };
+        self.machines.iter().map(report).collect()
+    }
+
+    pub(super) fn order(&self, work: VolumeWork) -> ProcedureOrder {
         ProcedureOrder {
             start: Start {
                 id: id(),
@@ -71,7 +75,7 @@ impl Host {
             force: false,
             dry_run: false,
             keeps_set_id: false,
-            agents: self.machines.iter().map(report).collect(),
+            agents: self.agent_reports(),
             missing: BTreeSet::new(),
         }
     }
@@ -100,7 +104,7 @@ impl Host {
         self.shown().view.procedure
     }
 
-    fn report_transfer(&mut self, transfer: &Transfer, result: Result<(), CopyFailure>) {
+    pub(super) fn report_transfer(&mut self, transfer: &Transfer, result: Result<(), CopyFailure>) {
         let spare = Arc::clone(&transfer.spare.key);
         let phase = transfer.step.phase();
         let request = ProcedureRequest::Transferred {

@@ -34,6 +34,7 @@ fn the_schema_only_grows() {
     crate::volumes::trace_backups(&mut tracer);
     crate::procedures::trace(&mut tracer);
     tracer.trace::<VolumeDirectory>(VolumeDirectory::KEY);
+    crate::volumes::trace_place(&mut tracer);
     assert_eq!(keys::HOST_SERVICES, tepui_core::model::HostServices::KEY);
     let schema = tracer.schema(Some(wire::VERSION));
     let text = schema.to_string();

@@ -78,6 +78,8 @@ pub enum Input<'a> {
     Authored(&'a Deployment, &'a Rights),
     /// A user kills a task with `wipe`. Ignored unless the volume is attached.
     WipeAttached(&'a Arc<str>),
+    /// A restore from the backup with this id has failed.
+    RestoreFailed(&'a str),
     /// The last task of a removed app has stopped.
     AppEnded(&'a PathId),
 }
@@ -352,6 +354,7 @@ impl Volumes {
                     self.delete(key, DeletionCause::Wiped, turn);
                 }
             }
+            Input::RestoreFailed(id) => self.backups.doubt(id),
             Input::AppEnded(id) => {
                 self.delete_attached_volumes(id, turn);
                 self.forget_authors(id, turn);

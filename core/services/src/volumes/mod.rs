@@ -16,7 +16,7 @@
 //!
 //! **Outputs** are an [`Order`] or a call of its [`Host`], replies, events about volumes and
 //! backups, calls to the master, and writes under the keys `kept:`, `stray:`, `deletion:`,
-//! `absent:`, `copies:`, `authors:`, `search`, `backup:` and `backup-schedule:`.
+//! `absent:`, `copies:`, `authors:`, `search`, `recovery`, and those that start with `backup`.
 //!
 //! | module | contents |
 //! |---|---|
@@ -30,7 +30,8 @@
 //! | [`reclaim`] | early deletion, if an app needs the disk space |
 //! | [`hosts`] | absent agents, and clones |
 //! | [`rescue`] | records that come from a backup of the masters |
-//! | [`backups`] | copies of volumes on other hosts |
+//! | [`backups`] | copies of volumes on other hosts, or outside the cluster |
+//! | [`recovery`] | which volumes are restored after the loss of all hosts |
 //! | [`views`] | lists and warnings for users |
 
 mod attach;
@@ -41,6 +42,7 @@ mod interface;
 mod kept;
 mod named;
 mod reclaim;
+mod recovery;
 mod rescue;
 mod spares;
 mod stray;
@@ -93,6 +95,7 @@ pub struct Volumes {
     /// The apps that may currently be waiting for one of their idle volumes.
     waiting: BTreeSet<PathId>,
     backups: backups::Backups,
+    recovery: Option<recovery::Recovery>,
 }
 
 #[cfg(test)]
@@ -117,6 +120,13 @@ pub fn trace_records(tracer: &mut tepui_schema::Tracer) {
 pub fn trace_backups(tracer: &mut tepui_schema::Tracer) {
     tracer.trace::<backups::BackupRecord>(crate::keys::BACKUP);
     tracer.trace::<backups::BackupSchedule>(crate::keys::BACKUP_SCHEDULE);
+}
+
+/// Like [`trace_records`], for the place outside the cluster.
+#[cfg(test)]
+pub fn trace_place(tracer: &mut tepui_schema::Tracer) {
+    tracer.trace::<backups::PlaceRecord>(crate::keys::BACKUP_PLACE);
+    tracer.trace::<recovery::RecoveryRecord>(crate::keys::RECOVERY);
 }
 
 impl VolumeHosts for Volumes {
@@ -185,6 +195,7 @@ impl Volumes {
             lost: lost.map(|(key, _)| Arc::clone(key)).collect(),
             waiting: BTreeSet::new(),
             backups: backups::Backups::restore(entries)?,
+            recovery: recovery::Recovery::restore(entries)?,
             kept,
             timers,
         })
@@ -204,6 +215,7 @@ impl Volumes {
         self.deletions.store_all(writes);
         self.backups.store_all(writes);
         self.store_search(writes);
+        self.store_recovery(writes);
         self.hosts.store_all(writes);
     }
 
@@ -212,6 +224,9 @@ impl Volumes {
         parts.insert("the hosts".into(), self.hosts.lasting_state());
         parts.insert("the kept volumes".into(), format!("{:?}", self.kept));
         parts.insert("the backups".into(), self.lasting_backups());
+        if let Some(recovery) = &self.recovery {
+            parts.insert("the recovery".into(), recovery.lasting_state());
+        }
     }
 
     /// Returns the agent of a kept, stray or attached volume. `None` for a spare that is not

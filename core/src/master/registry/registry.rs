@@ -4,7 +4,7 @@ use super::operation::{Operation, Reject};
 use super::operator::OperatorState;
 use super::schedulers::SchedulerRecords;
 use super::tombstones::Tombstones;
-use crate::access::Access;
+use crate::access::{Access, AccessReject, Change};
 use crate::ids::AgentId;
 use crate::log::Ballot;
 use crate::master::opaque::Reader;
@@ -155,6 +155,26 @@ impl Registry {
     /// Call this only on a registry that no running master uses.
     pub fn mark_rescued(&mut self, now: Wall) {
         super::schedulers::mark_rescued(&mut self.schedulers, now);
+    }
+
+    /// Prepares a saved registry for new hosts: all agents are gone, no machine is under
+    /// maintenance, and `changes` are applied. Call this only on a registry that no running master
+    /// uses.
+    ///
+    /// # Errors
+    /// If a change is rejected. Nothing has changed then.
+    pub fn leave_hosts(&mut self, changes: &[Change], now: Wall) -> Result<(), AccessReject> {
+        self.access.apply(changes)?;
+        let members = self.admitted.keys().chain(self.unreachable.keys());
+        for id in Vec::from_iter(members.cloned()) {
+            self.take_member(&id).expect("it is a member");
+            self.operator.forget(&id);
+            self.gone.insert(id, now);
+        }
+        // A new host may have the name or the address of a machine that was down.
+        self.operator.schedule.clear();
+        self.operator.machines.clear();
+        Ok(())
     }
 
     /// The records of replicated schedulers.

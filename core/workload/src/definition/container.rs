@@ -125,6 +125,15 @@ impl Network {
         matches!(self, Network::Named(all) if matches!(&all[..], [only] if only.name.is_empty()))
     }
 
+    /// No network, in a container that the agent runs itself.
+    #[must_use]
+    pub fn loopback() -> Network {
+        Network::Named(alloc::vec![NamedNetwork {
+            name: tepui_network::LOOPBACK_NAME.into(),
+            labels: BTreeMap::new(),
+        }])
+    }
+
     /// How a launch tells the agent to attach a container to the cluster network.
     #[must_use]
     pub fn joining(join: &tepui_network::Join) -> Network {

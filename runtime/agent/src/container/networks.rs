@@ -15,13 +15,13 @@ use tepui_core::resources::Resources;
 use tepui_isolation::network::{Attached, Children, Interface, Join, Label, PortMapping, Running};
 use tepui_mesos::v1;
 use tepui_mesos::v1::network_info::{IpAddress, Protocol};
-use tepui_network::JOIN_NAME;
+use tepui_network::{JOIN_NAME, LOOPBACK_NAME};
 use tokio::runtime::Handle;
 
 /// The time limit for one call of a network (CNI) plugin.
 pub const PLUGIN_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Starts CNI network plugins as child processes of the agent.
+/// Starts CNI network plugins and restic as child processes of the agent.
 #[derive(Debug)]
 pub struct AgentChildren {
     reaper: Reaper,
@@ -37,6 +37,13 @@ impl AgentChildren {
             reaper,
             runtime: Handle::current(),
         }
+    }
+}
+
+impl tepui_restic::Children for AgentChildren {
+    fn start(&self, command: &mut Command) -> io::Result<tepui_restic::Running> {
+        let Running { pid, exited } = Children::start(self, command)?;
+        Ok(tepui_restic::Running { pid, exited })
     }
 }
 
@@ -132,7 +139,10 @@ impl Containers {
     pub(super) fn attach(&self, id: &str, joins: &[Join], stop: &Stop) -> Result<Attached, String> {
         let settings = self.settings();
         if joins.iter().all(|join| join.name != JOIN_NAME) {
-            let attached = settings.networks.attach(id, joins);
+            let is_alone = matches!(joins, [only] if only.name == LOOPBACK_NAME);
+            let attached = settings
+                .networks
+                .attach(id, if is_alone { &[] } else { joins });
             return attached.map_err(|error| error.to_string());
         }
         let [join] = joins else {

@@ -9,6 +9,7 @@ mod ledger;
 pub(crate) mod named;
 mod removal;
 mod seeds;
+pub mod snapshot;
 pub mod transfer;
 
 pub use directories::Directories;

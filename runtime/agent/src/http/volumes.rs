@@ -11,8 +11,12 @@ pub(super) mod backups;
 pub(super) mod exchange;
 mod export;
 mod fill;
+mod loading;
+mod place;
+mod reading;
 
 use super::AgentHttp;
+use crate::container::volumes::backups::Promises;
 use crate::container::volumes::transfer::{self, Format, Staged, VolumeLocation};
 use crate::container::volumes::{Directories, app_of, named};
 use crate::node::history::{ExecutorEntry, SharedHistory, TaskEntry};
@@ -63,6 +67,25 @@ const WATCH: Duration = Duration::from_secs(1);
 impl AgentHttp {
     fn directories(&self) -> Arc<Directories> {
         Arc::clone(&self.executors.settings().volumes)
+    }
+
+    /// The space that the volumes may still fill, apart from those with the ids `except`. A volume
+    /// that was not measured yet counts as empty.
+    async fn promises(&self, except: &[String]) -> Promises {
+        let all = self.node.inspect(|node| node.total().volumes()).await;
+        let all = all.unwrap_or_default();
+        let statuses = self.executors.volume_statuses(&all);
+        let locations = all
+            .iter()
+            .filter_map(|item| VolumeLocation::of(self.work_dir.root(), item));
+        let promise = |location: VolumeLocation| {
+            let status = statuses.iter().find(|status| location.has_id(&status.id))?;
+            let unused = status
+                .size_bytes
+                .saturating_sub(status.used_bytes.unwrap_or(0));
+            (!except.contains(&status.id)).then(|| (location.disk().to_owned(), unused))
+        };
+        Promises(locations.filter_map(promise).collect())
     }
 }
 
@@ -420,7 +443,9 @@ async fn upload(
     let filled = async move {
         let filling = Filling::begin(agent, caller, asked).await?;
         let is_trusted = caller.rights().is_admin();
-        filling.complete(agent, chunks, format, is_trusted).await
+        filling
+            .complete(agent, unpacking(chunks, format, is_trusted))
+            .await
     };
     let (_, filled) = tokio::join!(receive(&mut body, sender), filled);
     // Deleting a partial copy can take longer than `LINGER`, so that begins only now.
@@ -429,6 +454,27 @@ async fn upload(
     }
     filled?;
     Ok(StatusCode::OK.into_response())
+}
+
+type Stage = Box<dyn FnOnce(&[VolumeLocation]) -> io::Result<Staged> + Send>;
+
+/// Unpacks the archive in `chunks`.
+///
+/// Set `is_trusted` only for an administrator. It keeps setuid and setgid bits, and others must not
+/// be able to place a root-owned setuid program on a host.
+fn unpacking(chunks: mpsc::Receiver<Bytes>, format: Format, is_trusted: bool) -> Stage {
+    Box::new(move |volumes| {
+        let rest = Bytes::new();
+        let source = Box::new(Source { chunks, rest });
+        Staged::read(volumes, source, format, is_trusted)
+    })
+}
+
+fn staging_failure(error: &io::Error) -> Response {
+    match error.kind() {
+        io::ErrorKind::InvalidData => text(StatusCode::UNPROCESSABLE_ENTITY, error.to_string()),
+        _ => text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
+    }
 }
 
 /// Empty, unused volumes that the caller may fill.
@@ -461,36 +507,19 @@ impl Filling {
         })
     }
 
-    /// Unpacks the archive in `chunks`, and returns when its data is in the volumes and on disk.
-    ///
-    /// Set `is_trusted` only for an administrator. It keeps setuid and setgid bits, and others must
-    /// not be able to place a root-owned setuid program on a host.
-    async fn complete(
-        self,
-        agent: &AgentHttp,
-        chunks: mpsc::Receiver<Bytes>,
-        format: Format,
-        is_trusted: bool,
-    ) -> Result<(), Response> {
+    /// Runs `stage` on a thread of its own, and returns when the volumes durably have its data.
+    async fn complete(self, agent: &AgentHttp, stage: Stage) -> Result<(), Response> {
         let Filling {
             named,
             stored,
             permit,
             watch,
         } = self;
-        let failed = |error: io::Error| match error.kind() {
-            io::ErrorKind::InvalidData => text(StatusCode::UNPROCESSABLE_ENTITY, error.to_string()),
-            _ => text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
-        };
+        let failed = |error: io::Error| staging_failure(&error);
         let volumes = stored.clone();
         let staged = on_thread(move || {
-            let (_permit, rest) = (permit, Bytes::new());
-            Staged::read(
-                &volumes,
-                Box::new(Source { chunks, rest }),
-                format,
-                is_trusted,
-            )
+            let _permit = permit;
+            stage(&volumes)
         });
         let staged = staged.await.map_err(|_| ending())?.map_err(failed)?;
         let ids = named.ids.clone();

@@ -193,6 +193,13 @@ pub enum Change {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         wait_seconds: Option<u64>,
     },
+    /// Request a backup of each instance of an app, or of a named volume.
+    BackUp {
+        app: String,
+        /// Whether `app` is the full name of a named volume.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        named: bool,
+    },
     /// Reset the launch backoff after failures.
     ResetDelay { app: String },
     /// Stop a deployment and redeploy the previous definitions.
@@ -367,6 +374,7 @@ impl Change {
     pub const fn is_of_named_volume(&self) -> bool {
         match self {
             Change::TakeBack { named, .. }
+            | Change::BackUp { named, .. }
             | Change::DeleteVolumes { named, .. }
             | Change::MoveVolume { named, .. }
             | Change::RestoreVolume { named, .. }
@@ -431,6 +439,7 @@ impl Change {
             | Change::Pause { app }
             | Change::Resume { app }
             | Change::TakeBack { app, .. }
+            | Change::BackUp { app, .. }
             | Change::DeleteVolumes { app, .. }
             | Change::MoveVolume { app, .. }
             | Change::RestoreVolume { app, .. }
@@ -508,6 +517,7 @@ impl Change {
             Change::TakeBack { volumes, .. } | Change::DeleteVolumes { volumes, .. } => {
                 volumes::plan(self, volumes, to)
             }
+            Change::BackUp { app, named } => Ok(volumes::plan_backup(app, *named)),
             _ if self.starts_operation() => data::plan(self, to, may_force),
             Change::Submit { definition } => queue::submit(to, self.name(), definition),
             Change::CancelSubmission { submission } => queue::cancel(to, submission),

@@ -16,6 +16,20 @@ const DELETED_MAX: usize = 100;
 /// A scheduler of 0.3.0 keeps a replaced volume for at least a day, whatever `--keep_volumes` says.
 const REPLACED_SECONDS_MIN: f64 = 86_400.0;
 
+pub(super) fn plan_backup(name: &str, is_named: bool) -> Plan {
+    let name = absolute(name);
+    let key = if is_named { "volume" } else { "appId" };
+    let call = Call::new(
+        "POST",
+        "/v2/backups".to_string(),
+        Some(&json!({ key: name })),
+    );
+    let mut plan = Plan::new(["Back up", "Started to back up"], &name, call);
+    plan.say("Nothing is stopped. The backup is kept until you wipe it.");
+    plan.planned.only_adds = true;
+    plan
+}
+
 /// Plans a change of the volumes that `ids` names.
 pub(super) fn plan(change: &Change, ids: &str, to: &mut Connection<'_>) -> Result<Plan, Stop> {
     let app = absolute(change.name());

@@ -16,6 +16,7 @@ pub const LIBPROCESS_REFUSED: &str = "libprocess_refused";
 pub const UNVERIFIED_VOLUMES: &str = "unverified_volumes";
 pub const VOLUME_UNUSED: &str = "volume_unused";
 pub const VOLUME_REPLACED: &str = "volume_replaced";
+pub const RESTORE_TESTED: &str = "restore_tested";
 pub const RESERVE_HOST: &str = "reserve_host";
 pub const RESERVE_RACK: &str = "reserve_rack";
 pub const RESERVE_UPGRADE: &str = "reserve_upgrade";
@@ -60,6 +61,10 @@ pub const NOTES: &[(&str, &str)] = &[
     (
         VOLUME_REPLACED,
         "A replaced volume may have newer data than its replacement. It stays until you decide.",
+    ),
+    (
+        RESTORE_TESTED,
+        "The last restore test of an app or a volume has passed, at this time.",
     ),
     (
         RESERVE_HOST,

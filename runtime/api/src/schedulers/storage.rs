@@ -144,15 +144,28 @@ report! {
         #[serde(skip_serializing_if = "Option::is_none")]
         pub volume: Option<String> => "volume" if some,
         pub volume_id: String => "volumeId",
+        /// Empty for a backup outside the cluster, like `host`.
         pub agent_id: String => "agentId",
         pub host: String => "host",
         pub agent_port: u16 => "agentPort",
+        /// For a backup outside the cluster: its repository's path below the place.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub repository: Option<String> => "repository" if some,
         pub taken_at: Moment => "takenAt",
         pub bytes: u64 => "bytes",
         /// `scheduled`, `manual` or `found`.
         pub origin: String => "origin",
-        /// `available`, `unknown`, `unreachable`, `missing` or `deleting`.
+        /// `available`, `unknown`, `unreachable`, `missing`, `damaged` or `deleting`.
         pub state: String => "state" if any,
+        /// When it was last read in full, without an error.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub verified_at: Option<Moment> => "verifiedAt" if some,
+        /// Whether it is about to be read, on request.
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        pub verifying: bool => "verifying" if set,
+        /// Why it is damaged, or why it could not be read the last time.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub problem: Option<String> => "problem" if some,
     }
 }
 
@@ -164,7 +177,10 @@ impl Backup {
 
     #[must_use]
     pub fn place(&self) -> String {
-        place(&self.host, Some(self.agent_port))
+        match &self.repository {
+            Some(_) => String::from("the storage outside the cluster"),
+            None => place(&self.host, Some(self.agent_port)),
+        }
     }
 
     #[must_use]
@@ -193,13 +209,58 @@ report! {
         pub newest_backup: Option<String> => "newestBackup",
         pub requested: bool => "requested",
         pub failure: Option<String> => "failure",
+        /// What the backup that is due does or waits for, in words that can follow "the backup".
+        pub activity: Option<String> => "activity" if some,
+        /// What `tepui status` says about the backups of its app.
+        pub warning: Option<String> => "warning" if some,
+        /// Whether its definition asks for restore tests.
+        pub tested: bool => "tested" if set,
+        pub test_passed_at: Option<Moment> => "testPassedAt" if some,
     }
 }
 
-/// The backups in the response to `GET /v2/backups`.
-#[derive(Debug, Deserialize)]
+report! {
+    /// The response to `GET /v2/backup-place`.
+    #[derive(Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct BackupPlace {
+        /// `None` if backups go to other hosts.
+        pub url: Option<String> => "url",
+        pub state_saved_at: Option<Moment> => "stateSavedAt",
+        /// Whether a requested backup of the state is waiting or running.
+        pub saving: bool => "saving",
+        /// Why the last attempt to save the state failed.
+        pub failure: Option<String> => "failure",
+        /// The apps and named volumes that have data, but no `backup` schedule.
+        pub unscheduled: Vec<String> => "unscheduled",
+        /// After a restore of the cluster: how many more agents must join before its volumes are
+        /// restored.
+        pub missing_hosts: u32 => "missingHosts",
+        /// The volumes that are not restored yet.
+        pub restoring: Vec<PendingRestore> => "restoring",
+    }
+}
+
+report! {
+    /// A volume of a restored cluster that does not have its data yet.
+    #[derive(Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct PendingRestore {
+        /// The app, or the name of the named volume.
+        pub name: String => "name",
+        /// Why the last attempt failed.
+        pub failure: Option<String> => "failure",
+    }
+}
+
+/// The response to `GET /v2/backups`.
+#[derive(Debug, Default, Deserialize)]
 pub struct Backups {
     pub backups: Vec<Backup>,
     #[serde(default, rename = "namedBackups")]
     pub named_backups: Vec<Backup>,
+    #[serde(default)]
+    pub volumes: Vec<BackupStatus>,
+    #[serde(default, rename = "namedVolumes")]
+    pub named_volumes: Vec<BackupStatus>,
 }

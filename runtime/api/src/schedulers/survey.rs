@@ -10,7 +10,7 @@ use super::volumes::{
 use super::{Api, App, Calls, Connection, Job, Rollout, Rows, Stop, Wanted};
 use super::{apps_with_alerts, counted, instant, jobs, operations};
 use crate::answer::{Context, Refusal};
-use crate::faults::notes::{APP_HINT, VOLUME_REPLACED};
+use crate::faults::notes::{APP_HINT, RESTORE_TESTED, VOLUME_REPLACED};
 use crate::faults::{
     self, APP_DEPLOYMENT_FAILED, APP_FAILS, APP_SHORT, Fault, JOB_FAILED, Severity,
 };
@@ -291,18 +291,30 @@ impl Rows<App> {
                 Severity::Warning,
                 "with a volume that needs a decision",
             ),
-            (BACKUP_PROBLEM, Severity::Warning, "without a recent backup"),
+            (BACKUP_PROBLEM, Severity::Warning, "with a backup problem"),
             (VOLUME_REPLACED, Severity::Warning, "with a replaced volume"),
+            (
+                RESTORE_TESTED,
+                Severity::Warning,
+                "with a passed restore test",
+            ),
         ] {
             let own = match id {
-                VOLUME_REPLACED => Vec::from_iter(notes),
+                VOLUME_REPLACED => Vec::from_iter(notes.iter().filter(|one| !one.backups)),
+                RESTORE_TESTED => Vec::from_iter(notes.iter().filter(|one| one.backups)),
                 _ => Vec::from_iter(warnings.iter().filter(|one| one.condition() == id)),
             };
             let found = own.into_iter().map(|warning| {
                 let fault = Fault::warning(id, "", &["apps"]);
                 let mut fault = self.about_data(fault, &warning.app, warning.named);
                 let kind = if warning.named { "Volume" } else { "App" };
-                let text = format!("{kind} {}: {}", start(&warning.app, 100), warning.text);
+                let mut text = format!("{kind} {}: {}", start(&warning.app, 100), warning.text);
+                if warning.app == "/" {
+                    // The warning is about the backups of the cluster's own state.
+                    fault = Fault::warning(id, "", &["apps"]);
+                    fault.command = vec![String::from("backups")];
+                    text.clone_from(&warning.text);
+                }
                 // Use a higher limit than for other problems, so that the commands at the end are
                 // not cut off.
                 fault.text = shortened(&text.replace(['\n', '\r'], " "), DATA_TEXT_BYTES_MAX);
@@ -312,7 +324,7 @@ impl Rows<App> {
             });
             // An ordinary restore must not fail `tepui check`.
             let list = match id {
-                VOLUME_REPLACED => &mut view.notes,
+                VOLUME_REPLACED | RESTORE_TESTED => &mut view.notes,
                 _ => &mut view.faults,
             };
             for fault in listed(found.collect(), 0, id, "apps", which) {

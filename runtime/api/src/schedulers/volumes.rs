@@ -161,7 +161,8 @@ pub struct AppsWithAlerts {
     /// Warnings about all of the scheduler's apps, and about volumes whose app does not exist.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub data_warnings: Vec<DataWarning>,
-    /// The replaced volumes that wait for a decision. Nothing is wrong with their apps.
+    /// The replaced volumes that wait for a decision, and with `backups` the restore tests that
+    /// have passed. Nothing is wrong with their apps.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub data_notes: Vec<DataWarning>,
     /// Alerts about the cluster network, routes and certificates.

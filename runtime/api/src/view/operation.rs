@@ -176,6 +176,8 @@ impl OperationRow {
             "replacement"
         } else if self.is_kind(procedure::Kind::Convert) {
             "conversion"
+        } else if self.is_kind(procedure::Kind::TestRestore) {
+            "restore test"
         } else {
             &self.kind
         };

@@ -2,6 +2,7 @@
 //! the change.
 
 pub mod agents;
+pub mod backups;
 pub mod hosts;
 pub mod maintenance;
 pub mod moves;

@@ -165,7 +165,11 @@ fn choose<'a>(tasks: &'a [Task], wanted: &str) -> Result<&'a Task, String> {
     if is_app {
         // The tasks of `/shop/web` have ids such as `shop_web.UUID`.
         let flat = wanted.trim_matches('/').replace('/', "_");
-        let is_own = |task: &&Task| task.id.rsplit_once('.').is_some_and(|(app, _)| app == flat);
+        let is_own = |task: &&Task| {
+            // A restore's scratch task does not have the app's data.
+            let parts = task.id.rsplit_once('.');
+            parts.is_some_and(|(app, last)| app == flat && !last.starts_with("scratch-"))
+        };
         found = tasks.iter().filter(is_own).collect();
     }
     let (living, ended): (Vec<&Task>, Vec<&Task>) =

@@ -169,9 +169,21 @@ fn described(mut masters: Masters, master: &MasterHttp) -> Masters {
 
 /// Returns the replicated state as a file from which a new cluster can be started.
 async fn registry(State(master): State<MasterHttp>) -> Response {
-    if let Some(elsewhere) = master.elsewhere("/masters/registry") {
-        return elsewhere;
+    match saved_registry(&master, "/masters/registry").await {
+        Ok((bytes, _)) => {
+            ([(header::CONTENT_TYPE, "application/octet-stream")], bytes).into_response()
+        }
+        Err(response) => response,
     }
+}
+
+/// That file, with the access state that it contains. If this master does not lead, the error
+/// redirects to `path` at the leader.
+pub(crate) async fn saved_registry(
+    master: &MasterHttp,
+    path: &str,
+) -> Result<(Vec<u8>, tepui_core::access::Access), Response> {
+    master.elsewhere(path).map_or(Ok(()), Err)?;
     let taken = master.node.inspect(|node| {
         // Check the leadership again. A master whose process was paused may notice only now that it
         // no longer leads, and its registry then lacks the latest writes.
@@ -180,11 +192,9 @@ async fn registry(State(master): State<MasterHttp>) -> Response {
         // The clone is cheap: large parts are shared.
         Some((node.registry().clone(), members, node.applied()))
     });
-    let (registry, membership, through) = match taken.await {
-        None => return ending(),
-        Some(None) => return to_leader(None, "/masters/registry"),
-        Some(Some(taken)) => taken,
-    };
+    let taken = taken.await.ok_or_else(ending)?;
+    let (registry, membership, through) = taken.ok_or_else(|| to_leader(None, path))?;
+    let access = registry.access().clone();
     let writing = tepui_spawn::spawn_blocking(move || {
         replaced::encode(&Write::Snapshot(Box::new(Snapshot {
             through,
@@ -193,10 +203,7 @@ async fn registry(State(master): State<MasterHttp>) -> Response {
             state: snapshot::encode(&registry, format::get()),
         })))
     });
-    match writing.await {
-        Ok(bytes) => ([(header::CONTENT_TYPE, "application/octet-stream")], bytes).into_response(),
-        Err(_) => ending(),
-    }
+    Ok((writing.await.map_err(|_| ending())?, access))
 }
 
 async fn change(master: &MasterHttp, caller: &Caller, request: Request) -> Response {

@@ -171,6 +171,15 @@ impl AccessManager {
         Ok(self.key_in_use().await?.seal(context, value))
     }
 
+    /// The cluster keys that unseal the values in `access`, in plain text.
+    ///
+    /// # Errors
+    /// If this master lacks one.
+    pub(crate) fn reveal_keys(&self, access: &Access) -> Result<Vec<String>, Refusal> {
+        let ids = keys::needed(access).into_iter();
+        ids.map(|id| Ok(self.keyring.get(id)?.reveal())).collect()
+    }
+
     /// The reverse of [`AccessManager::seal`].
     ///
     /// # Errors

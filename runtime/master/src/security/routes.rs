@@ -72,6 +72,7 @@ fn route(head: &Parts) -> Option<(&'static str, &'static [&'static str], Need)> 
 pub fn need(head: &Parts) -> Option<Need> {
     let own = route(head).map(|(.., need)| need);
     own.or_else(|| crate::secrets::need(head.uri.path()))
+        .or_else(|| crate::backups::need(head.uri.path()))
 }
 
 /// Builds the router for the master's security endpoints, which are listed in `ROUTES`.

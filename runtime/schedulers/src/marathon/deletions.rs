@@ -58,10 +58,10 @@ fn record_backup(audit: &Audit, backup: &Backup, cause: DeletionCause) {
         cause => cause.to_string(),
     };
     let object = format!(
-        "backup {} of {} on {}, because {because}",
+        "backup {} of {} {}, because {because}",
         backup.label.id,
         backup.app.shown(),
-        backup.agent.hostname
+        backup.location()
     );
     tracing::info!("deletes the {object}");
     audit.record("tepui service", "delete_backup", object);

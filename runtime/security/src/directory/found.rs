@@ -1,4 +1,4 @@
-//! Creates a secure cluster before its first master runs.
+//! Creates a secure cluster before its first master runs, also from the saved state of a lost one.
 
 use super::{Directory, DirectoryError, json};
 use crate::api::{HostIdentity, Issued, OPERATOR, OwnAuthority, Signer};
@@ -148,4 +148,86 @@ pub fn found(
     // Write the identity last: if it is missing, the next call starts from scratch.
     writer.identity(&identity)?;
     Ok(founding.token)
+}
+
+/// The first host of a restored cluster.
+#[derive(Debug)]
+pub struct FirstHost<'a> {
+    /// The address of its master.
+    pub address: &'a str,
+    /// Its IP addresses and DNS names.
+    pub names: &'a [String],
+    /// The lifetime of its certificate.
+    pub lifetime: Duration,
+}
+
+/// Makes this host master 1 of the cluster with the saved `access`, whose cluster keys the
+/// directory already has. Returns a token of the operator, and the changes that the saved state
+/// needs: they revoke all earlier hosts, and make the cluster secure if it was not.
+pub fn found_again(
+    directory: &Directory,
+    access: &access::Access,
+    first: &FirstHost<'_>,
+) -> Result<(String, Vec<Change>), DirectoryError> {
+    let missing = || directory.damaged("a cluster key");
+    let key_of = |id: u64| directory.cluster_key(id)?.ok_or_else(missing);
+    let mut records = access.authorities.to_vec();
+    let mut changes = Vec::new();
+    if records.is_empty() {
+        let new = new_authority(None)?;
+        let key = key_of(access.key.ok_or_else(missing)?)?;
+        records.push(new.record(1, key.seal(seal::AUTHORITY, &new.key().to_der()), None));
+        changes.push(Change::AddAuthority(records[0].clone()));
+    }
+    let latest = records.last().expect("there is a CA");
+    let sealed = latest.key.clone().ok_or_else(missing)?;
+    let key = key_of(sealed.key)?.unseal(seal::AUTHORITY, &sealed);
+    let authority = Authority::from_der(&latest.certificate.0, &key.ok_or_else(missing)?)?;
+    let public_key = directory.ensure_key()?.public();
+    let digest = key_digest(&public_key);
+    let id = host_id(&digest);
+    let at = token::now();
+    changes.extend(access.hosts.keys().map(|id| Change::Revoke { id: *id, at }));
+    changes.push(Change::SetMode(Mode::Secure));
+    changes.push(Change::Join {
+        token: None,
+        id,
+        host: new_host(
+            first.names.to_vec(),
+            Some(MasterId(1)),
+            &digest,
+            latest.number,
+        ),
+    });
+    let (issued, [set_principal, add_token]) = operator(authority.pin());
+    // An existing operator keeps the password.
+    if !access
+        .principals
+        .get(OPERATOR)
+        .is_some_and(|one| one.rights.is_admin())
+    {
+        changes.push(set_principal);
+    }
+    changes.push(add_token);
+    let subject = Subject {
+        public_key: &public_key,
+        name: &Name::Master { host: id.0, id: 1 },
+        hosts: first.names,
+    };
+    let certificate = authority.issue(&subject, certificates::now(), first.lifetime)?;
+    let trusted = records.iter().filter(|record| record.key.is_some());
+    let parents = Vec::from_iter(latest.parents.iter().map(|one| &*one.0));
+    directory.writer()?.identity(&HostIdentity {
+        chain: certificates::to_pem(&certificates::chain(certificate, &records)),
+        authorities: certificates::to_pem(&Vec::from_iter(trusted.map(|one| &*one.certificate.0))),
+        parents: certificates::to_pem(&parents),
+        mode: Mode::Secure,
+        masters: vec![(1, first.address.to_owned())],
+        signer: Some(Signer {
+            key: sealed,
+            names: first.names.to_vec(),
+            lifetime_seconds: first.lifetime.as_secs(),
+        }),
+    })?;
+    Ok((issued.token, changes))
 }

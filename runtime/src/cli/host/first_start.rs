@@ -1,6 +1,7 @@
-//! The cluster network and load balancer that `tepui init` has chosen for a new cluster.
+//! The cluster network and load balancer that `tepui init` has chosen for a new cluster, and the
+//! order to restore the volumes of a restored one.
 //!
-//! The app scheduler stores both, but does not run yet when the cluster is created, and with
+//! The app scheduler stores them, but does not run yet when the cluster is created, and with
 //! `--no_start` it may start much later. So the choice waits in a file, which is deleted once the
 //! scheduler has answered. It is not in `node.toml`, where every start would apply it again.
 
@@ -63,6 +64,15 @@ pub(super) struct FirstStartFlags {
 pub(super) struct FirstStart {
     network: Option<Settings>,
     balancer: bool,
+    #[serde(default)]
+    recovery: Option<Recovery>,
+}
+
+/// The body of the request that has all volumes restored.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Recovery {
+    pub url: String,
+    pub hosts: u32,
 }
 
 /// Why this host cannot start a cluster network.
@@ -117,7 +127,17 @@ impl FirstStartFlags {
         Ok(FirstStart {
             network: self.choose_network(|settings| check_host(settings, ip))?,
             balancer: self.balancer,
+            recovery: None,
         })
+    }
+
+    /// The same for a restored cluster, which already has its network.
+    pub(super) fn after_restore(&self, recovery: Recovery, had_balancer: bool) -> FirstStart {
+        FirstStart {
+            network: None,
+            balancer: self.balancer || had_balancer,
+            recovery: Some(recovery),
+        }
     }
 
     fn choose_network(
@@ -249,6 +269,14 @@ pub(super) async fn apply(host: &Host) {
         report(format_args!("{} is ignored: {error}", path.display()));
         FirstStart::default()
     });
+    if let Some(recovery) = &choice.recovery
+        && let Err(why) = put(&address, "/v2/backup-place/recovery", &json!(recovery)).await
+    {
+        // The file stays, because no command can give this order later.
+        return report(format_args!(
+            "the volumes are not being restored: {why}. Restart this host to try again"
+        ));
+    }
     if let Some(settings) = choice.network {
         let tunnel = settings.tunnel.name();
         let subnet = settings.subnet.to_string();
@@ -365,8 +393,8 @@ mod tests {
         let work_dir = tempfile::tempdir().unwrap();
         let service = work_dir.path().join("service");
         let first = FirstStart {
-            network: None,
             balancer: true,
+            ..FirstStart::default()
         };
         first.write(work_dir.path()).unwrap();
         assert!(path(work_dir.path()).exists() && is_leftover(&service));

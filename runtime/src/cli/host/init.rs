@@ -1,8 +1,9 @@
-//! `tepui init`: creates a secure cluster, and runs its first host.
+//! `tepui init`: creates or restores a secure cluster, and runs its first host.
 
 use super::components::{Host, MASTERS};
 use super::config::{NodeConfig, Role};
 use super::first_start::FirstStartFlags;
+use super::restore::{self, RestoreFlags, Restored};
 use super::running::{self, post};
 use super::setup::{self, SECURITY, SetupFlags};
 use super::{change, shared};
@@ -11,6 +12,7 @@ use clap::Args;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 use tepui_process::cli::{Failure, process, report};
 use tepui_security::api::{self, Issued, Login, NewToken, OwnAuthority, Purpose};
 use tepui_security::certificates::LIFETIME;
@@ -34,6 +36,8 @@ pub struct Flags {
     /// The private key of that CA, in PEM.
     #[arg(long, requires = "ca_file")]
     ca_key_file: Option<PathBuf>,
+    #[command(flatten)]
+    restore: RestoreFlags,
 }
 
 /// Creates the cluster unless it exists. Then starts its systemd units, or runs it until a signal
@@ -45,8 +49,29 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     let directory = flags.setup.place.directory()?;
     let start = flags.setup.start_command();
     let (_lock, stored) = setup::open(&directory)?;
-    if stored.is_none() {
-        create_cluster(flags, &directory)?;
+    let mut restored = None;
+    match (flags.restore.place()?, &stored) {
+        (None, None) => create_cluster(flags, &directory)?,
+        (None, Some(_)) => {}
+        (Some(place), None) => {
+            let new_host = restore::NewHost {
+                directory: &directory,
+                config: new_config(flags)?,
+                setup: &flags.setup,
+                first_start: &flags.first_start,
+            };
+            match restore::run(&flags.restore, place, new_host)? {
+                None => return Ok(ExitCode::SUCCESS),
+                done => restored = done,
+            }
+        }
+        (Some(_), Some(_)) => {
+            return Err(Failure::usage(format!(
+                "--restore needs an empty host, but {} has a cluster. If you have restored it \
+                 there, run 'tepui init' without flags to start it",
+                directory.display()
+            )));
+        }
     }
     let host = Host::open(&directory)?;
     if host.id != Some(1) {
@@ -80,7 +105,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
         ));
         return Ok(ExitCode::SUCCESS);
     }
-    let greet = async || match greeting(&host, &start).await {
+    let greet = async || match greeting(&host, &start, restored).await {
         Ok(text) => print(text),
         Err(why) => report(format_args!("cannot create a join token: {why}")),
     };
@@ -90,17 +115,40 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     }
 }
 
-/// Creates the cluster's files. Each step is safe to repeat after an interruption.
-fn create_cluster(flags: &Flags, directory: &Path) -> Result<(), Failure> {
+fn new_config(flags: &Flags) -> Result<NodeConfig, Failure> {
     let ip = flags.ip.ok_or_else(|| {
         Failure::usage(
             "add --ip=ADDRESS, the address at which other hosts reach this one: 'ip address' \
              shows them. To try Tepui on this host alone, use 'tepui local'",
         )
     })?;
-    let mut config = flags.setup.config(ip, &flags.setup.roles_of_master())?;
+    flags.setup.config(ip, &flags.setup.roles_of_master())
+}
+
+pub(super) fn certificate_lifetime(config: &NodeConfig) -> Duration {
+    let given = config.components[&Role::Master].get("certificate_lifetime");
+    let parsed = given.and_then(|text| tepui_mesos::duration::parse(text).ok());
+    parsed.unwrap_or(LIFETIME)
+}
+
+/// Logs the user in as the operator.
+pub(super) fn save_token(token: &str, config: &NodeConfig, directory: &Path) {
+    let address = address(config);
+    let saved = tepui_commands::credentials::save(token, &address, &directory.join(MASTERS));
+    if let Err(Failure { message, .. }) = saved {
+        report(format_args!(
+            "cannot save your credential: {message}. Then run 'tepui login {address} \
+             --security_dir={}'",
+            directory.join(SECURITY).display()
+        ));
+    }
+}
+
+/// Creates the cluster's files. Each step is safe to repeat after an interruption.
+fn create_cluster(flags: &Flags, directory: &Path) -> Result<(), Failure> {
+    let mut config = new_config(flags)?;
     flags.setup.adopt(shared::of_new_cluster(), &mut config)?;
-    let first_start = flags.first_start.choose(ip)?;
+    let first_start = flags.first_start.choose(config.ip)?;
     let own = flags
         .ca_file
         .as_ref()
@@ -111,9 +159,6 @@ fn create_cluster(flags: &Flags, directory: &Path) -> Result<(), Failure> {
                 key: setup::read("ca_key_file", key)?,
             })
         });
-    let lifetime = config.components[&Role::Master]
-        .get("certificate_lifetime")
-        .and_then(|text| tepui_mesos::duration::parse(text).ok());
     let security = Directory::new(directory.join(SECURITY));
     let address = address(&config);
     let token = directory::found(
@@ -121,30 +166,23 @@ fn create_cluster(flags: &Flags, directory: &Path) -> Result<(), Failure> {
         &address,
         &flags.setup.names(&config),
         own.transpose()?.as_ref(),
-        lifetime.unwrap_or(LIFETIME),
+        certificate_lifetime(&config),
     )
     .map_err(Failure::usage)?;
-    let saved = tepui_commands::credentials::save(&token, &address, &directory.join(MASTERS));
-    if let Err(Failure { message, .. }) = saved {
-        report(format_args!(
-            "cannot save your credential: {message}. Then run 'tepui login {address} \
-             --security_dir={}'",
-            security.path().display()
-        ));
-    }
+    save_token(&token, &config, directory);
     first_start.write(directory)?;
     config.write(directory)?;
     first_start.announce();
     Ok(())
 }
 
-fn address(config: &NodeConfig) -> String {
+pub(super) fn address(config: &NodeConfig) -> String {
     config.advertised(Role::Master).unwrap_or_default()
 }
 
 /// The next steps for the operator. `tepui start` does not print them, because they contain a token
 /// and its output goes to logs.
-async fn greeting(host: &Host, start: &str) -> Result<String, String> {
+async fn greeting(host: &Host, start: &str, restored: Option<Restored>) -> Result<String, String> {
     let for_agents = NewToken {
         purpose: Purpose::Agent,
         principal: None,
@@ -154,6 +192,15 @@ async fn greeting(host: &Host, start: &str) -> Result<String, String> {
     };
     let (leader, _) = running::leader(host).await?;
     let join: Issued = post(&leader, api::TOKENS, &for_agents).await?;
+    if let Some(restored) = restored {
+        let for_masters = NewToken {
+            purpose: Purpose::Master,
+            uses: Some(restored.masters.saturating_sub(1).max(1)),
+            ..for_agents
+        };
+        let masters: Issued = post(&leader, api::TOKENS, &for_masters).await?;
+        return Ok(restored.next_steps(&address(&host.config), &masters.token, &join.token));
+    }
     let login: Issued = post(&leader, api::LOGIN, &Login::default()).await?;
     let address = address(&host.config);
     let join = join.token;

@@ -89,6 +89,12 @@ pub(super) struct MasterFlags {
     flags: BTreeMap<String, String>,
 }
 
+/// The settings that [`describe`] has written.
+pub(super) fn of_description(text: &str) -> Shared {
+    let flags = BTreeMap::from([(FLAG.to_owned(), text.to_owned())]);
+    MasterFlags { flags }.shared()
+}
+
 impl MasterFlags {
     /// The settings of this master's cluster.
     pub(super) fn shared(&self) -> Shared {

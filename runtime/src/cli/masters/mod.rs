@@ -2,7 +2,7 @@
 //! restores it as the first master of a new cluster.
 
 mod change;
-mod rescue;
+pub(super) mod rescue;
 mod show;
 
 use clap::CommandFactory;

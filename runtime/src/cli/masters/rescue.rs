@@ -50,9 +50,9 @@ fn write(file: &Path, bytes: &[u8]) -> Result<(), Failure> {
 /// Asks the leader for the registry and writes it to `file`.
 pub(super) async fn save(file: &Path, cluster: &mut Cluster<'_>) -> Result<(), Failure> {
     let bytes = cluster.ask("/masters/registry", None).await?;
-    let snapshot = read_saved(replaced::content(&bytes, file), file)?;
+    let saved = saved_registry(&bytes, file)?;
     write(file, &bytes)?;
-    report(file, &registry_of(from_snapshot(snapshot))?);
+    report(file, &saved);
     Ok(())
 }
 
@@ -98,6 +98,32 @@ pub(super) fn rescue(from: &Path, to: &Path, master: &Member) -> Result<ExitCode
         )));
     }
     let start = crate::cli::host::keep_only(master, to, rescued.registry.access())?;
+    write_first_master(&mut rescued, to, master)?;
+    report(to, &rescued);
+    match start {
+        Some(start) => say::line(format_args!(
+            "This is a new cluster: masters of the old one cannot join it with their old files. \
+             Start this host:\n  {start}\nThen revoke the lost masters' hosts, and join new ones."
+        )),
+        None => say_how_to_start(master, to, &rescued),
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Reads the contents of a file from `tepui masters save`. `name` is for messages.
+pub(in crate::cli) fn saved_registry(bytes: &[u8], name: &Path) -> Result<Rescued, Failure> {
+    registry_of(from_snapshot(read_saved(
+        replaced::content(bytes, name),
+        name,
+    )?))
+}
+
+/// Writes the files of a new cluster's only master into the empty directory `to`.
+pub(in crate::cli) fn write_first_master(
+    rescued: &mut Rescued,
+    to: &Path,
+    master: &Member,
+) -> Result<(), Failure> {
     let mut rng = fresh_rng("rescue").map_err(|error| Failure::run(error.to_string()))?;
     let info = MasterInfo {
         id: MasterId(master.id),
@@ -127,16 +153,7 @@ pub(super) fn rescue(from: &Path, to: &Path, master: &Member) -> Result<ExitCode
         Wal::open(&directory, JOURNAL_BYTES, Arc::new(Notify::new())).map_err(disk)?;
     wal.append(WriteSequence(1), &journal, true);
     wal.flush();
-    wal.close().map_err(disk)?;
-    report(to, &rescued);
-    match start {
-        Some(start) => say::line(format_args!(
-            "This is a new cluster: masters of the old one cannot join it with their old files. \
-             Start this host:\n  {start}\nThen revoke the lost masters' hosts, and join new ones."
-        )),
-        None => say_how_to_start(master, to, &rescued),
-    }
-    Ok(ExitCode::SUCCESS)
+    wal.close().map(drop).map_err(disk)
 }
 
 fn say_how_to_start(master: &Member, to: &Path, rescued: &Rescued) {

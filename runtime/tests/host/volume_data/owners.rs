@@ -103,7 +103,7 @@ fn a_command_backs_up_a_named_volume_with_the_owners_that_its_task_sees() {
     }
     let site = Site::of(cluster, "0.4");
     // Without an image, the task writes its copy with plain ids.
-    let line = "cd data; test -e rows || { touch rows; chown 33 rows; }; \
+    let line = "cd data; test -e rows || { echo 1 >rows; chown 33 rows; }; \
                 stat -c %u rows >seen; exec sleep 600";
     let app = json!({
         "id": "db", "cpus": 0.1, "mem": 32, "cmd": line, "user": "root",

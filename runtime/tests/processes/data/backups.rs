@@ -9,7 +9,7 @@ use std::process::Command;
 
 impl Site {
     /// Deploys `/db` on a host without the master.
-    fn deploy_db(&self, cmd: &str, more: &Value) {
+    pub(super) fn deploy_db(&self, cmd: &str, more: &Value) {
         let file = self.file(&self.db(cmd, more));
         self.cluster.says(&["run", &file, "--yes", "--timeout=90s"]);
     }
@@ -25,7 +25,7 @@ impl Site {
     }
 
     /// The backups that are not being deleted, the newest first.
-    fn backups(&self) -> Vec<Value> {
+    pub(super) fn backups(&self) -> Vec<Value> {
         let listed = until("the backups are listed", || {
             let output = self.cluster.run(&["volumes", "backups", "--json"]);
             output.status.success().then_some(output.stdout)
@@ -35,12 +35,12 @@ impl Site {
         all.filter(|one| one["state"] != "deleting").collect()
     }
 
-    fn index_of(&self, host: &Value) -> usize {
+    pub(super) fn index_of(&self, host: &Value) -> usize {
         let mut hosts = self.cluster.hosts.iter();
         hosts.position(|one| *host == *one.ip).unwrap()
     }
 
-    fn used_volume(&self) -> Value {
+    pub(super) fn used_volume(&self) -> Value {
         let mut all = self.volumes().into_iter();
         all.find(|one| one["state"] == "used").unwrap()
     }
@@ -213,9 +213,19 @@ fn a_rescue_finds_the_backups_and_no_restore_picks_an_older_one_by_itself() {
     );
 
     let newest = format!("agent/backups/{}.tar", found[0]["id"].as_str().unwrap());
-    fs::remove_file(site.cluster.hosts[0].path(newest)).unwrap();
+    let newest = site.cluster.hosts[0].path(newest);
     let older = &found[1]["id"].as_str().unwrap()[..8];
     let advice = format!("tepui volumes restore /db --backup {older}");
+    let mut bytes = fs::read(&newest).unwrap();
+    bytes[600] ^= 1;
+    fs::write(&newest, bytes).unwrap();
     site.until_output(&["volumes", "restore", "/db", "--yes"], &advice);
-    assert_eq!(site.volumes().len(), 1);
+    site.until_output(&["status"], "is damaged");
+    assert_eq!(site.backups()[0]["state"], "damaged");
+
+    fs::remove_file(newest).unwrap();
+    site.until_output(&["volumes", "restore", "/db", "--yes"], &advice);
+    until("the spares are deleted", || {
+        (site.volumes().len() == 1).then_some(())
+    });
 }

@@ -5,6 +5,7 @@ mod backups;
 mod lost;
 mod named_story;
 mod operations;
+mod place;
 mod soak;
 
 use crate::support::secure::SecureCluster;

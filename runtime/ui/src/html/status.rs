@@ -10,6 +10,9 @@ pub fn status(word: impl AsRef<str>) -> Safe<Sign> {
     let (shape, family, word) = match word.as_ref() {
         "running" => ("disc", Family::Running, "Running"),
         "healthy" => ("disc", Family::Running, "Healthy"),
+        "available" => ("disc", Family::Running, "Available"),
+        "damaged" => ("cross", Family::Bad, "Damaged"),
+        "missing" => ("mark", Family::Bad, "Missing"),
         "unhealthy" => ("mark", Family::Bad, "Unhealthy"),
         "deploying" => ("half-ring", Family::Coming, "Deploying"),
         "staging" => ("quarter", Family::Coming, "Staging"),

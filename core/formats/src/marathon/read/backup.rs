@@ -4,7 +4,7 @@ use super::{Field, from_label};
 use alloc::format;
 use core::time::Duration;
 use serde_json::Value;
-use tepui_services::{App, BackupPolicy};
+use tepui_services::{App, BackupPolicy, CalendarRetention, RestoreTest};
 
 /// The label that contains `backup` as JSON, for clients that fail on unknown keys.
 pub const BACKUP_LABEL: &str = "TEPUI_BACKUP";
@@ -16,6 +16,10 @@ pub const NAMED_PERIODS: [(&str, u64); 3] =
 pub const PERIOD_UNITS: [(&str, u64); 4] = [("d", 86_400), ("h", 3600), ("m", 60), ("s", 1)];
 
 const KEYS: [&str; 5] = ["every", "at", "keep", "command", "timeoutSeconds"];
+/// On their own, these do not make `backup` a setting, because release 0.3.0 ignored it then.
+const CALENDAR_KEYS: [&str; 3] = ["keepDaily", "keepWeekly", "keepMonthly"];
+/// The same holds for these.
+const RESTORE_KEYS: [&str; 2] = ["restoreCommand", "test"];
 
 /// Overwrites the setting of `app` if it is given. Call this after its labels were read.
 pub fn apply(json: &Field<'_>, app: &mut App) {
@@ -55,19 +59,48 @@ pub fn policy_with(json: &Field<'_>, others: &[&str]) -> Option<BackupPolicy> {
     if json.value().is_string() {
         return period(json).map(BackupPolicy::every);
     }
-    let known = [&KEYS[..], others].concat();
+    refuse_unknown(
+        json,
+        &[&KEYS[..], &CALENDAR_KEYS, &RESTORE_KEYS, others].concat(),
+    );
+    let timeout = json.at("timeoutSeconds").seconds();
+    let [daily, weekly, monthly] = CALENDAR_KEYS.map(|key| json.at(key).count().unwrap_or(0));
+    Some(BackupPolicy {
+        calendar: CalendarRetention {
+            daily,
+            weekly,
+            monthly,
+        },
+        at: time_of_day(&json.at("at")).unwrap_or_default(),
+        keep: json.at("keep").count().unwrap_or(BackupPolicy::KEEP),
+        command: json.at("command").string(),
+        restore_command: json.at("restoreCommand").string(),
+        test: test(&json.at("test")),
+        timeout: timeout.unwrap_or(BackupPolicy::TIMEOUT),
+        every: period(&json.at("every").required())?,
+    })
+}
+
+fn refuse_unknown(json: &Field<'_>, known: &[&str]) {
     for (key, field) in json.entries() {
         if !known.contains(&key) {
             field.invalid(format!("is unknown: use {}", known.join(", ")));
         }
     }
-    let timeout = json.at("timeoutSeconds").seconds();
-    Some(BackupPolicy {
-        at: time_of_day(&json.at("at")).unwrap_or_default(),
-        keep: json.at("keep").count().unwrap_or(BackupPolicy::KEEP),
-        command: json.at("command").string(),
-        timeout: timeout.unwrap_or(BackupPolicy::TIMEOUT),
-        every: period(&json.at("every").required())?,
+}
+
+fn test(json: &Field<'_>) -> Option<RestoreTest> {
+    if json.is_missing() {
+        return None;
+    }
+    if !json.value().is_object() {
+        json.invalid("must have a command, as in {every: weekly, command: ./check}");
+        return None;
+    }
+    refuse_unknown(json, &["every", "command"]);
+    Some(RestoreTest {
+        every: period(&json.at("every")).unwrap_or(RestoreTest::EVERY),
+        command: json.at("command").required().string()?,
     })
 }
 

@@ -322,9 +322,9 @@ fn backup(json: &Field<'_>, group: &PathId) -> Option<VolumeBackup> {
     let policy = backup::policy_with(json, &["app"])?;
     let field = json.at("app");
     let app = field.text().and_then(|text| group.join(text).ok());
-    if policy.command.is_some() && app.is_none() {
+    if policy.has_commands() && app.is_none() {
         field.invalid("must name the app in which the command runs, such as db");
-    } else if policy.command.is_none() && !field.is_missing() {
+    } else if !policy.has_commands() && !field.is_missing() {
         field.invalid("is only used with a command: remove it");
     }
     Some(VolumeBackup { policy, app })

@@ -13,7 +13,21 @@ pub fn policy(json: &mut Object<'_>, policy: &BackupPolicy) {
         json.put("at", format!("{:02}:{:02}", minutes / 60, minutes % 60));
     }
     json.put("keep", policy.keep);
+    for (key, count) in [
+        ("keepDaily", policy.calendar.daily),
+        ("keepWeekly", policy.calendar.weekly),
+        ("keepMonthly", policy.calendar.monthly),
+    ] {
+        json.put_some(key, Some(count).filter(|count| *count > 0));
+    }
     json.put_some("command", policy.command.as_ref());
+    json.put_some("restoreCommand", policy.restore_command.as_ref());
+    if let Some(test) = &policy.test {
+        json.object("test", |json| {
+            json.put("every", period(test.every.as_secs()));
+            json.put("command", &test.command);
+        });
+    }
     if policy.timeout != BackupPolicy::TIMEOUT {
         json.put("timeoutSeconds", Number::seconds(policy.timeout));
     }

@@ -27,7 +27,7 @@ impl App {
         let has_role = !config.role.is_any() || self.has_group_role;
         rules.require(has_role, "/", Problem::VOLUMES_NEED_ROLE);
         rules.backup();
-        let has_command = self.backup.iter().any(|policy| policy.command.is_some());
+        let has_command = self.backup.iter().any(crate::BackupPolicy::has_commands);
         let message = if has_command {
             "must name the app that runs backup.command"
         } else {

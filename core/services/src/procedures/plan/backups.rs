@@ -8,13 +8,6 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-/// How many characters of a backup's id messages show.
-const SHORT_ID: usize = 8;
-
-fn short_id(backup: &Backup) -> String {
-    backup.label.id.chars().take(SHORT_ID).collect()
-}
-
 impl<'a> Planner<'a> {
     pub(super) fn backup_with_id(&self, id: &str) -> Result<&'a Arc<Backup>, Error> {
         let found = self.view.volumes.backup(id);
@@ -94,6 +87,15 @@ impl<'a> Planner<'a> {
         let volumes = self.view.volumes;
         let host = place(&backup.agent);
         let why = match volumes.availability(backup) {
+            Availability::Damaged => {
+                let why = volumes.damage_of(backup).map_or("", String::as_str);
+                format!("it is damaged: {}", why.trim_end_matches('.'))
+            }
+            Availability::Missing if backup.repository.is_some() => {
+                String::from("the place for backups no longer has it")
+            }
+            // The place may respond again, and the attempt harms nothing.
+            _ if backup.repository.is_some() => return Ok(()),
             Availability::Missing => format!("{host} no longer has it"),
             Availability::Unreachable => format!("{host} does not respond"),
             Availability::Unknown if self.is_absent(&backup.agent.id) => {
@@ -101,26 +103,10 @@ impl<'a> Planner<'a> {
             }
             Availability::Unknown | Availability::Available => return Ok(()),
         };
-        let mut others = volumes.backups_of_app(&backup.app);
-        others.retain(|one| {
-            one.label.volume == backup.label.volume
-                && volumes.availability(one) == Availability::Available
-        });
-        let advice = match Backup::newest(others) {
-            Some(other) => {
-                let id = short_id(other);
-                format!(
-                    "The newest available one is {id} ({}): `tepui volumes restore {} --backup \
-                     {id}` restores it",
-                    Version(other.label.taken_at),
-                    into.shown()
-                )
-            }
-            None => String::from("Its volume has no other available backup"),
-        };
+        let advice = volumes.advice_on_other_backup(backup, into);
         let message = format!(
             "the backup {} ({}) cannot be read, because {why}. {advice}",
-            short_id(backup),
+            backup.short_id(),
             Version(backup.label.taken_at)
         );
         Err(refusal(RefusalReason::Unavailable, message))

@@ -243,6 +243,14 @@ impl<'a> Planner<'a> {
                 demand.apps.push((app, self.instances_of(id)));
             }
         }
+        for loader in members
+            .iter()
+            .filter_map(|one| self.loader(&one.definition.app))
+        {
+            if demand.apps.iter().all(|(app, _)| app.id != loader.id) {
+                demand.apps.push((loader, 1));
+            }
+        }
         self.refuse_lacking(target, &demand)?;
         let spares = self.own_spares();
         let plan = VolumePlan {

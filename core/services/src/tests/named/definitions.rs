@@ -253,7 +253,7 @@ fn next_copy(cluster: &mut Cluster) -> Option<Arc<BackupCopy>> {
                     ask(BackupRequest::Copied { id, result });
                     return Some(copy);
                 }
-                BackupJob::Delete(_) => panic!("there is no backup"),
+                other => panic!("there is no backup for {other:?}"),
             }
         }
     }

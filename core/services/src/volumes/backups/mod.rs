@@ -1,29 +1,43 @@
-//! Backups of volumes on other hosts. They follow the two rules for data:
+//! Backups of volumes, on other hosts or in a place outside the cluster. They follow the two rules
+//! for data:
 //!
 //! 1. A backup is deleted only by a user's order, or by its app's `keep` once that many newer
 //!    backups of the same volume are confirmed. Nothing expires without newer backups, so those of
 //!    a destroyed app or a replaced volume stay.
-//! 2. The scheduler never restores a backup automatically.
+//! 2. The scheduler restores a backup only on an order.
 //!
 //! Only complete backups have a record. An attempt exists only in its leader's memory: if it
-//! completes after a change of leader, the next listing of its agent finds the backup.
+//! completes after a change of leader, the next listing of its agent or repository finds it.
 //!
 //! | module | contents |
 //! |---|---|
 //! | [`stores`] | what the agents have, and where the next backup goes |
-//! | [`schedule`] | when a backup is made, and the results |
+//! | [`place`] | the place outside the cluster, and the backups of the cluster's state |
+//! | [`repositories`] | what the place has, and the deletions there |
+//! | [`schedule`] | when a backup is due |
+//! | [`attempts`] | which attempts run at a time, and their results |
+//! | [`verification`] | reading backups again |
 //! | [`retention`] | deletions |
-//! | [`views`] | lists, warnings, and the backup that a restore uses |
+//! | [`views`] | lists, and the backup that a restore uses |
+//! | [`warnings`] | what needs a user's attention |
 
+mod attempts;
+mod place;
+mod repositories;
 mod retention;
 mod schedule;
 mod stores;
+mod verification;
 mod views;
+mod warnings;
+
+#[cfg(test)]
+pub(super) use place::PlaceRecord;
 
 use super::{Apps, Turn, Volumes};
 use crate::Writes;
 use crate::api::{
-    Answer, Backup, BackupCopy, BackupJob, BackupRequest, DataWarning, DeletionCause, Reply,
+    Answer, Availability, Backup, BackupJob, BackupRequest, DataWarning, DeletionCause, Reply,
 };
 use crate::definition::PathId;
 use crate::keys::{self, BACKUP, BACKUP_SCHEDULE};
@@ -47,6 +61,35 @@ pub(super) struct BackupRecord {
     backup: Arc<Backup>,
     /// Why and when the deletion was decided. The record stays until the agent confirms it.
     deletion: Option<(DeletionCause, Wall)>,
+    #[serde(default)]
+    condition: Condition,
+    /// Set while the newer backups are far smaller, since this time. The backup does not expire.
+    #[serde(default)]
+    collapsed_at: Option<Wall>,
+}
+
+/// What is known about the contents of a backup.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename = "BackupCondition")]
+enum Condition {
+    /// It was not read since it was made.
+    #[default]
+    Unread,
+    Verified(Wall),
+    /// It may share data with a damaged backup.
+    Suspect,
+    Damaged(Wall, String),
+}
+
+impl BackupRecord {
+    fn new(backup: Arc<Backup>) -> BackupRecord {
+        BackupRecord {
+            backup,
+            deletion: None,
+            condition: Condition::Unread,
+            collapsed_at: None,
+        }
+    }
 }
 
 /// The stored state of the backups of one attached volume.
@@ -74,19 +117,31 @@ pub(super) struct Backups {
     records: BTreeMap<Arc<str>, BackupRecord>,
     /// The ids in `records`, by the key of their volume.
     by_volume: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
-    /// The ids in `records`, by their agent.
+    /// The ids of the copies on other hosts, by their agent.
     by_agent: BTreeMap<AgentId, BTreeSet<Arc<str>>>,
+    /// The ids of the backups in the place, by the owner of their repository.
+    by_owner: BTreeMap<PathId, BTreeSet<Arc<str>>>,
     /// By the volume's key.
     schedules: BTreeMap<Arc<str>, BackupSchedule>,
     /// The attempts in progress, by the backup's id.
-    copies: BTreeMap<Arc<str>, Arc<BackupCopy>>,
+    attempts: BTreeMap<Arc<str>, attempts::Attempt>,
+    /// How many hosts have failed to store the backup that a user has requested, by volume.
+    failed_hosts: BTreeMap<Arc<str>, u32>,
+    /// Why each volume's backup that was due at the last poll has not started.
+    waits: BTreeMap<Arc<str>, String>,
     /// The ids of the backups that the driver is deleting.
     deleting: BTreeSet<Arc<str>>,
     /// Since when each volume that is due has had no host for its backup.
     without_host: BTreeMap<Arc<str>, Time>,
     stores: stores::Stores,
-    /// The warnings as of the last poll.
+    place: Option<place::Place>,
+    verifier: verification::Verifier,
+    /// The serial of the last job on the place, or of the last reading.
+    serial: u64,
+    /// The warnings about late backups, as of the last poll.
     warnings: BTreeMap<PathId, DataWarning>,
+    /// The same for stored backups, and for the place.
+    other_warnings: BTreeMap<PathId, DataWarning>,
 }
 
 /// The time from `earlier` to `later`. Zero if the clock was set back.
@@ -112,6 +167,7 @@ impl Backups {
         for (key, bytes) in keys::with_prefix(entries, BACKUP_SCHEDULE) {
             backups.schedules.insert(key.into(), wire::decode(bytes)?);
         }
+        backups.place = place::Place::restore(entries)?;
         Ok(backups)
     }
 
@@ -122,6 +178,39 @@ impl Backups {
         for (key, schedule) in &self.schedules {
             writes.put(keys::key(BACKUP_SCHEDULE, key), wire::encode(schedule));
         }
+        if let Some(place) = &self.place {
+            place.store(writes);
+        }
+    }
+
+    fn next_serial(&mut self) -> u64 {
+        self.serial += 1;
+        self.serial
+    }
+
+    /// Whether a backup can be restored now.
+    fn availability(&self, backup: &Backup) -> Availability {
+        let listed = match (&backup.repository, &self.place) {
+            (None, _) => self.stores.availability(backup),
+            (Some(_), Some(place)) => place.availability(backup),
+            (Some(_), None) => Availability::Missing,
+        };
+        let record = self.records.get(&backup.label.id);
+        match (record.map(|record| &record.condition), listed) {
+            (Some(Condition::Damaged(..)), _) => Availability::Damaged,
+            (Some(Condition::Suspect), Availability::Available) => Availability::Unknown,
+            _ => listed,
+        }
+    }
+
+    /// Whether another backup should take the place of this one. That is of no use while the place
+    /// does not respond, because the other one would go there too.
+    fn is_lost(&self, backup: &Backup) -> bool {
+        match self.availability(backup) {
+            Availability::Unknown | Availability::Available => false,
+            Availability::Unreachable => backup.repository.is_none(),
+            Availability::Missing | Availability::Damaged => true,
+        }
     }
 
     fn insert(&mut self, record: BackupRecord) {
@@ -130,8 +219,11 @@ impl Backups {
         self.remove(&id);
         let of_volume = self.by_volume.entry(Arc::clone(&backup.label.volume));
         of_volume.or_default().insert(Arc::clone(&id));
-        let on_agent = self.by_agent.entry(backup.agent.id.clone());
-        on_agent.or_default().insert(Arc::clone(&id));
+        let neighbors = match &backup.repository {
+            Some(_) => self.by_owner.entry(backup.app.clone()).or_default(),
+            None => self.by_agent.entry(backup.agent.id.clone()).or_default(),
+        };
+        neighbors.insert(Arc::clone(&id));
         self.records.insert(id, record);
     }
 
@@ -139,7 +231,23 @@ impl Backups {
         if let Some(BackupRecord { backup, .. }) = self.records.remove(id) {
             unindex(&mut self.by_volume, &backup.label.volume, id);
             unindex(&mut self.by_agent, &backup.agent.id, id);
+            unindex(&mut self.by_owner, &backup.app, id);
         }
+    }
+
+    /// Deletes the record of a backup, but not the backup.
+    fn forget(&mut self, id: &str, writes: &mut Writes) {
+        self.deleting.remove(id);
+        self.verifier.forget(id);
+        self.remove(id);
+        writes.delete(keys::key(BACKUP, id));
+    }
+
+    /// Changes the record of a backup that has one.
+    fn update(&mut self, id: &str, writes: &mut Writes, change: impl FnOnce(&mut BackupRecord)) {
+        let mut record = self.records[id].clone();
+        change(&mut record);
+        self.put(record, writes);
     }
 
     fn put(&mut self, record: BackupRecord, writes: &mut Writes) {
@@ -170,7 +278,9 @@ impl Volumes {
         let backups = &self.backups;
         !backups.records.is_empty()
             || !backups.schedules.is_empty()
-            || !backups.copies.is_empty()
+            || !backups.attempts.is_empty()
+            || !backups.other_warnings.is_empty()
+            || backups.place.is_some()
             || backups.stores.has_unlisted_agent()
             || self.search.was_rescued()
             || apps.with_backup_policy().next().is_some()
@@ -193,6 +303,11 @@ impl Volumes {
             BackupRequest::Deleted { id, is_done } => self.on_backup_deleted(&id, is_done, turn),
             BackupRequest::Make(id) => self.request_backups(&id, turn)?,
             BackupRequest::Wipe(id) => self.wipe_backup(&id, turn)?,
+            BackupRequest::Verify(id) => self.backups.request_verification(&id)?,
+            BackupRequest::Verified { serial, result } => {
+                self.backups.on_verified(serial, result, turn);
+            }
+            BackupRequest::Place(request) => self.backups.handle_place(request, turn)?,
         }
         Ok(Reply::Done)
     }
@@ -200,16 +315,22 @@ impl Volumes {
     fn poll_backups(&mut self, needed: &BTreeSet<Arc<str>>, turn: &mut Turn<'_>) -> Vec<BackupJob> {
         self.plan_listings(turn.now, turn.apps());
         self.update_schedules(turn);
+        self.backups.stop_outdated_attempts(turn.apps());
         // During the search after a rescue, it is not known yet which volumes the apps use.
         if turn.apps().is_reconciled && !self.is_searching() {
             self.start_backups(turn);
             self.expire_backups(needed, turn);
         }
         self.plan_backup_deletions(turn);
+        self.backups.plan_place(needed, turn);
+        self.backups.plan_verification(turn.now, turn.apps());
         self.update_backup_warnings(turn.now.wall, turn.apps());
         let backups = &self.backups;
         let mut jobs = backups.stores.jobs();
-        jobs.extend(backups.copies.values().cloned().map(BackupJob::Copy));
+        jobs.extend(backups.copies().cloned().map(BackupJob::Copy));
+        jobs.extend(backups.verifier.job());
+        let on_place = backups.place.iter().flat_map(place::Place::jobs);
+        jobs.extend(on_place.map(BackupJob::Place));
         for id in &backups.deleting {
             jobs.push(BackupJob::Delete(Arc::clone(&backups.records[id].backup)));
         }
@@ -219,6 +340,7 @@ impl Volumes {
     /// Formats the stored state, as a part of [`crate::Services::lasting_state`].
     pub(super) fn lasting_backups(&self) -> String {
         let backups = &self.backups;
-        format!("{:?} {:?}", backups.records, backups.schedules)
+        let place = backups.place.as_ref().map(|place| &place.record);
+        format!("{:?} {:?} {place:?}", backups.records, backups.schedules)
     }
 }

@@ -2,13 +2,14 @@
 
 use super::super::DAY;
 use super::{Backups, Turn, Volumes, elapsed};
+use crate::Writes;
 use crate::api::{Availability, Backup, BackupOrigin, DeletionCause, Error, Event};
-use crate::keys::{self, BACKUP};
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 use core::time::Duration;
+use tepui_core::time::Wall;
 
 /// The maximum number of deletions that the driver carries out at a time.
 const DELETIONS_MAX: usize = 32;
@@ -16,21 +17,55 @@ const DELETIONS_MAX: usize = 32;
 const DELETION_WAIT: Duration = DAY.saturating_mul(30);
 /// The wait before an agent that failed to delete a backup is asked again.
 const RETRY: Duration = Duration::from_secs(5);
+/// The size has collapsed if a backup is smaller than the previous one by this factor.
+const COLLAPSE_FACTOR: u64 = 4;
+/// Smaller backups vary too much for that.
+const COLLAPSE_BYTES_MIN: u64 = 64 << 10;
 
 impl Backups {
+    /// Protects the previous backup if the `new` scheduled one, which has no record yet, is far
+    /// smaller. A dump that has failed without an error would otherwise replace all good ones.
+    pub(super) fn compare_sizes(&mut self, new: &Backup, now: Wall, writes: &mut Writes) {
+        let all = self.of_volume(&new.label.volume);
+        let earlier = Vec::from_iter(
+            all.filter(|one| one.origin == BackupOrigin::Scheduled)
+                .cloned(),
+        );
+        for backup in &earlier {
+            let id = &backup.label.id;
+            if self.records[id].collapsed_at.is_some() && new.bytes >= backup.bytes / 2 {
+                self.update(id, writes, |record| record.collapsed_at = None);
+            }
+        }
+        let intact = earlier.iter().filter(|one| {
+            !matches!(
+                self.availability(one),
+                Availability::Missing | Availability::Damaged
+            )
+        });
+        if let Some(previous) = intact.max_by_key(|one| one.label.serial)
+            && previous.bytes >= COLLAPSE_BYTES_MIN
+            && new.bytes < previous.bytes / COLLAPSE_FACTOR
+        {
+            self.update(&previous.label.id, writes, |record| {
+                record.collapsed_at = Some(now);
+            });
+        }
+    }
+
     /// Whether `backup` can be read, and no newer one of its volume can. `None` until the agents of
     /// the newer ones have been listed.
-    fn is_newest_available(&self, backup: &Backup) -> Option<bool> {
-        if self.stores.availability(backup) != Availability::Available {
+    pub(super) fn is_newest_available(&self, backup: &Backup) -> Option<bool> {
+        if self.availability(backup) != Availability::Available {
             return Some(false);
         }
         let mut verdict = Some(true);
         let all = self.of_volume(&backup.label.volume);
         for newer in all.filter(|other| other.label.serial > backup.label.serial) {
-            match self.stores.availability(newer) {
+            match self.availability(newer) {
                 Availability::Available => return Some(false),
                 Availability::Unknown => verdict = None,
-                Availability::Unreachable | Availability::Missing => {}
+                Availability::Unreachable | Availability::Missing | Availability::Damaged => {}
             }
         }
         verdict
@@ -39,7 +74,7 @@ impl Backups {
 
 impl Volumes {
     /// Deletes each scheduled backup of an attached volume that has `keep` newer ones. Only backups
-    /// that their agents have confirmed count as newer. Those that are `needed` stay.
+    /// that can be restored count as newer, or for the calendar. Those that are `needed` stay.
     pub(super) fn expire_backups(&mut self, needed: &BTreeSet<Arc<str>>, turn: &mut Turn<'_>) {
         let backups = &self.backups;
         let mut expired = Vec::new();
@@ -51,13 +86,24 @@ impl Volumes {
             let mut own = Vec::from_iter(all.filter(|one| one.origin == BackupOrigin::Scheduled));
             own.sort_by_key(|backup| Reverse((backup.label.serial, backup.label.taken_at)));
             let mut newer = 0;
+            let mut calendar = policy.calendar.selection();
             for backup in own {
                 // A backup is repeated if its host is lost. Such additional backups must not
                 // shorten the time that the backups cover.
                 let is_old = elapsed(backup.label.taken_at, turn.now.wall) >= policy.covered_time();
-                if newer >= policy.keep && is_old {
+                let availability = backups.availability(backup);
+                let is_in_calendar = match availability {
+                    Availability::Available => calendar.keeps(backup.label.taken_at),
+                    // It may become readable again, but must not take the turn of one that is.
+                    Availability::Unknown | Availability::Unreachable => {
+                        calendar.clone().keeps(backup.label.taken_at)
+                    }
+                    Availability::Missing | Availability::Damaged => false,
+                };
+                let is_before_collapse = backups.records[&backup.label.id].collapsed_at.is_some();
+                if newer >= policy.keep && is_old && !is_in_calendar && !is_before_collapse {
                     expired.push(Arc::clone(&backup.label.id));
-                } else if backups.stores.availability(backup) == Availability::Available {
+                } else if availability == Availability::Available {
                     newer += 1;
                 }
             }
@@ -95,6 +141,9 @@ impl Volumes {
             let Some((cause, decided_at)) = record.deletion else {
                 continue;
             };
+            if record.backup.repository.is_some() {
+                continue;
+            }
             if backups.stores.responds(&record.backup.agent.id) {
                 // The newer backups may have been lost while this one's agent was absent.
                 if cause == DeletionCause::Expired && !backups.deleting.contains(id) {
@@ -121,9 +170,7 @@ impl Volumes {
             backups.put(record, turn.step);
         }
         for id in &abandoned {
-            backups.deleting.remove(id);
-            backups.remove(id);
-            turn.step.delete(keys::key(BACKUP, id));
+            backups.forget(id, turn.step);
         }
     }
 
@@ -135,8 +182,7 @@ impl Volumes {
         }
         let agent_id = backups.records[id].backup.agent.id.clone();
         if is_done {
-            backups.remove(id);
-            turn.step.delete(keys::key(BACKUP, id));
+            backups.forget(id, turn.step);
             backups.stores.relist(&agent_id);
         } else {
             backups.stores.on_failure(&agent_id, turn.now.mono + RETRY);

@@ -1,34 +1,21 @@
-//! Decides when a backup is made, and records the results.
+//! Decides when a backup is due.
 
-use super::super::{Apps, Order, volume_error};
-use super::{BACKUPS_MAX, BackupFailure, BackupRecord, BackupSchedule, Turn, Volumes, elapsed};
-use crate::api::{
-    Availability, Backup, BackupCommand, BackupCopy, BackupLabel, BackupOrigin, CopyFailure, Error,
-    Event,
-};
+use super::super::{Apps, volume_error};
+use super::{BackupSchedule, Turn, Volumes, elapsed};
+use crate::api::{BackupOrigin, Error};
 use crate::definition::{BackupPolicy, PathId};
 use crate::keys::{self, BACKUP_SCHEDULE};
 use alloc::format;
-use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
-use tepui_core::ids::AgentId;
 use tepui_core::time::{Wall, doubled};
 
-/// The maximum number of attempts in progress. An agent is the source of at most one.
-const COPIES_MAX: usize = 16;
 /// The maximum number of backups of one volume that users may request.
 const MANUAL_MAX: usize = 100;
 /// The wait after the first failed attempt. It doubles, up to the period or [`RETRY_MAX`].
 const RETRY_FIRST: Duration = Duration::from_secs(5);
 const RETRY_MAX: Duration = Duration::from_secs(1800);
-/// How long agents have to send an offer and a listing before a backup is said to have no host.
-const HOST_WAIT: Duration = Duration::from_secs(10);
-
-const NO_HOST: &str = "no other host can store it. A backup needs an upgraded agent on another \
-                       host, with free disk space, and with a host name that the scheduler can \
-                       resolve";
 
 impl Volumes {
     /// Gives a schedule to each attached volume whose app has a policy, and removes those that are
@@ -56,6 +43,7 @@ impl Volumes {
         for key in &unneeded {
             self.backups.schedules.remove(key);
             self.backups.without_host.remove(key);
+            self.backups.failed_hosts.remove(key);
             turn.step.delete(keys::key(BACKUP_SCHEDULE, key));
         }
     }
@@ -92,6 +80,7 @@ impl Volumes {
             let mut schedule = existing.unwrap_or_else(|| BackupSchedule::new(turn.now.wall));
             schedule.is_requested = true;
             backups.without_host.remove(key);
+            backups.failed_hosts.remove(key);
             backups.put_schedule(key, schedule, turn.step);
         }
         Ok(())
@@ -112,10 +101,9 @@ impl Volumes {
             }
         }
         due.sort();
+        self.backups.waits.clear();
         for (_, _, key) in &due {
-            if self.backups.copies.len() < COPIES_MAX {
-                self.start_backup(key, turn);
-            }
+            self.start_backup(key, turn);
         }
     }
 
@@ -162,197 +150,13 @@ impl Volumes {
         let backups = &self.backups;
         let period = policy.period_of(now);
         backups.of_volume(key).any(|backup| {
-            let is_lost = matches!(
-                backups.stores.availability(backup),
-                Availability::Unreachable | Availability::Missing
-            );
+            // A new place must not wait a whole period for its first backup.
+            let is_lost =
+                backups.is_lost(backup) || (backups.place.is_some() && backup.repository.is_none());
             // The previous leader's clock may have been slightly ahead.
             let is_current = (0..=1).contains(&(policy.period_of(backup.label.taken_at) - period));
             backup.origin == BackupOrigin::Scheduled && is_current && !is_lost
         })
-    }
-
-    /// Whether an attempt to back up this volume is in progress.
-    pub fn is_backing_up(&self, key: &str) -> bool {
-        let mut copies = self.backups.copies.values();
-        copies.any(|copy| *copy.label.volume == *key)
-    }
-
-    fn start_backup(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) {
-        let Some(id) = PathId::of_volume(key) else {
-            return;
-        };
-        let Some(definition) = turn.apps().catalog.app(&id).cloned() else {
-            return;
-        };
-        let Some(source) = turn.apps().attached_agent(key).cloned() else {
-            return;
-        };
-        let backups = &self.backups;
-        // The volume's host may have a new agent id since an attempt started. A second attempt
-        // could then read the volume before the first, and its older data would count as newer.
-        let mut copies = backups.copies.values();
-        let is_busy = copies.any(|one| one.source.id == source.id || one.label.volume == *key);
-        let is_being_created = id.is_named_volume() && !turn.apps().services[&id].exists(key);
-        if is_busy || is_being_created || self.hold_of_volumes(&id).is_some() {
-            return;
-        }
-        // A conversion may have emptied a held volume, and that must not become its newest backup.
-        let service = &turn.apps().services[&id];
-        if service.held_by().is_some() || service.held_volumes().contains_key(key) {
-            return;
-        }
-        let schedule = &backups.schedules[key];
-        let is_manual = schedule.is_requested;
-        if backups.records.len() >= BACKUPS_MAX {
-            let why = format!("the scheduler has {BACKUPS_MAX} backups: wipe some");
-            return self.record_backup_failure(key, is_manual, &why, None, turn);
-        }
-        if id.is_named_volume()
-            && let Some(app) = definition.app.backup_app()
-            && turn.apps().named.has_writer(&id.shown())
-            && turn.apps().task_for_command(&id, key).is_none()
-        {
-            let why = format!("its command needs a task of {app} that mounts the volume");
-            return self.record_backup_failure(key, is_manual, &why, None, turn);
-        }
-        let avoided = schedule
-            .failure
-            .as_ref()
-            .and_then(|one| one.target.as_ref());
-        let Some(target) = backups.choose_target(key, &source, avoided) else {
-            return self.wait_for_backup_host(key, turn);
-        };
-        let serials = backups.of_volume(key).map(|backup| backup.label.serial);
-        let next = serials.max().unwrap_or(0).saturating_add(1);
-        // The records may lack backups after a rescue, so the serial also follows the clock.
-        let serial = next.max(u64::try_from(turn.now.wall.0).unwrap_or(0));
-        // The volume of a stopped instance is consistent without the command.
-        let mut command = None;
-        if let Some(task) = turn.apps().task_for_command(&id, key)
-            && let Some(policy) = &definition.app.backup
-            && let Some(text) = &policy.command
-        {
-            command = Some(BackupCommand {
-                task_id: task.id.clone(),
-                text: text.clone(),
-                timeout: policy.timeout,
-            });
-        }
-        // An instance lacks the volumes that were added to the app until it has restarted.
-        let volumes = match turn.apps().services[&id].sizes_of(key).len() {
-            0 => definition.app.persistent_volumes().len(),
-            count => count,
-        };
-        let copy = BackupCopy {
-            label: BackupLabel {
-                id: turn.host.random_id().to_string().into(),
-                volume: Arc::clone(key),
-                serial,
-                taken_at: turn.now.wall,
-            },
-            source,
-            target,
-            role: turn.apps().role_of(Some(&definition.app)),
-            volumes,
-            command,
-            is_live: turn.apps().has_task_on(key),
-            is_manual,
-        };
-        let backups = &mut self.backups;
-        backups.without_host.remove(key);
-        let id = Arc::clone(&copy.label.id);
-        backups.copies.insert(id, Arc::new(copy));
-    }
-
-    fn wait_for_backup_host(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) {
-        let backups = &mut self.backups;
-        let Some(since) = backups.without_host.get(key) else {
-            backups.without_host.insert(Arc::clone(key), turn.now.mono);
-            // An agent is not known yet if it joined while offers were suppressed.
-            return turn.order(Order::Sweep);
-        };
-        let mut schedule = backups.schedules[key].clone();
-        let is_recorded = matches!(&schedule.failure, Some(failure) if failure.attempts == 0);
-        if turn.now.mono < *since + HOST_WAIT || (is_recorded && !schedule.is_requested) {
-            return;
-        }
-        schedule.is_requested = false;
-        schedule.failure = Some(BackupFailure {
-            at: turn.now.wall,
-            why: NO_HOST.into(),
-            attempts: 0,
-            target: None,
-        });
-        backups.put_schedule(key, schedule, turn.step);
-    }
-
-    /// Handles [`crate::BackupRequest::Copied`].
-    pub(super) fn on_backup_copied(
-        &mut self,
-        id: &str,
-        result: Result<u64, CopyFailure>,
-        turn: &mut Turn<'_>,
-    ) {
-        let backups = &mut self.backups;
-        let Some(copy) = backups.copies.remove(id) else {
-            return;
-        };
-        let key = &copy.label.volume;
-        let bytes = match result {
-            Ok(bytes) => bytes,
-            Err(failure) => {
-                // The backup may be complete although its confirmation was lost.
-                backups.stores.relist(&copy.target.id);
-                let (why, target) = match failure {
-                    CopyFailure::Source(why) => (why, None),
-                    CopyFailure::Target(why) => (why, Some(copy.target.id.clone())),
-                };
-                return self.record_backup_failure(key, copy.is_manual, &why, target, turn);
-            }
-        };
-        let backup = Arc::new(Backup {
-            label: copy.label.clone(),
-            app: PathId::of_volume(key).expect("the key was checked when the attempt started"),
-            agent: Arc::clone(&copy.target),
-            bytes,
-            origin: match copy.is_manual {
-                true => BackupOrigin::Manual,
-                false => BackupOrigin::Scheduled,
-            },
-        });
-        backups.stores.on_stored(&backup);
-        turn.emit(Event::BackupMade(Arc::clone(&backup)));
-        let deletion = None;
-        backups.put(BackupRecord { backup, deletion }, turn.step);
-        if let Some(mut schedule) = backups.schedules.get(key).cloned() {
-            schedule.failure = None;
-            schedule.is_requested &= !copy.is_manual;
-            backups.put_schedule(key, schedule, turn.step);
-        }
-    }
-
-    fn record_backup_failure(
-        &mut self,
-        key: &Arc<str>,
-        is_manual: bool,
-        why: &str,
-        target: Option<AgentId>,
-        turn: &mut Turn<'_>,
-    ) {
-        let backups = &mut self.backups;
-        let Some(mut schedule) = backups.schedules.get(key).cloned() else {
-            return;
-        };
-        let earlier = schedule.failure.map_or(0, |failure| failure.attempts);
-        schedule.failure = Some(BackupFailure {
-            at: turn.now.wall,
-            why: crate::plain_text(why),
-            attempts: earlier.saturating_add(1),
-            target,
-        });
-        schedule.is_requested &= !is_manual;
-        backups.put_schedule(key, schedule, turn.step);
     }
 }
 

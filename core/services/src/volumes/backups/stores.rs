@@ -3,10 +3,11 @@
 //! The master does not report lost agents on which the scheduler has no task. So only an agent that
 //! has returned a listing counts as present. That also leaves out agents of earlier releases.
 
-use super::{Apps, BACKUPS_MAX, BackupRecord, Backups, Turn, Volumes};
+use super::{Apps, BACKUPS_MAX, BackupRecord, Backups, Condition, Turn, Volumes};
 use crate::api::{Availability, Backup, BackupJob, BackupListing, BackupOrigin, StoredBackup};
 use crate::definition::PathId;
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
@@ -15,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use tepui_core::ids::AgentId;
 use tepui_core::time::{Now, Time};
 use tepui_core::timers::Timers;
+use tepui_network::Zone;
 use tepui_workload::Agent;
 
 /// The maximum number of listings in progress.
@@ -80,6 +82,12 @@ impl Stores {
         store.is_some_and(|store| matches!(store.state, StoreState::Listed { .. }))
     }
 
+    /// The agents that responded the last time.
+    pub(super) fn responding(&self) -> impl Iterator<Item = &Arc<Agent>> {
+        let all = self.all.values().map(|store| &store.agent);
+        all.filter(|agent| self.responds(&agent.id))
+    }
+
     /// Whether an agent has yet to answer. It may have a backup whose confirmation was lost.
     pub(super) fn has_unlisted_agent(&self) -> bool {
         self.all.keys().any(|agent_id| !self.responds(agent_id))
@@ -134,21 +142,28 @@ impl Backups {
     /// Chooses the agent for the next backup of `volume`, which is on `source`. It is on another
     /// host, and preferably in another zone. The backups of a volume are spread, so that the loss
     /// of a second host does not take all of them. `avoided` failed the last attempt.
+    ///
+    /// A `limited` team gets at most half of the space that other teams' backups leave on a host.
     pub(super) fn choose_target(
         &self,
         volume: &str,
         source: &Agent,
         avoided: Option<&AgentId>,
+        limited: Option<&Zone>,
     ) -> Option<Arc<Agent>> {
         let mut held: BTreeMap<&AgentId, usize> = BTreeMap::new();
-        for backup in self.of_volume(volume) {
+        let on_hosts = || {
+            self.of_volume(volume)
+                .filter(|one| one.repository.is_none())
+        };
+        for backup in on_hosts() {
             *held.entry(&backup.agent.id).or_default() += 1;
         }
         let mut receiving: BTreeMap<&AgentId, usize> = BTreeMap::new();
-        for copy in self.copies.values() {
+        for copy in self.copies() {
             *receiving.entry(&copy.target.id).or_default() += 1;
         }
-        let last = self.of_volume(volume).max_by_key(|one| one.label.serial);
+        let last = on_hosts().max_by_key(|one| one.label.serial);
         let expected_bytes = last.map_or(0, |backup| backup.bytes);
         let candidates = self.stores.all.values().filter_map(|store| {
             let agent = &store.agent;
@@ -156,6 +171,9 @@ impl Backups {
                 return None;
             };
             if agent.hostname == source.hostname || free_bytes == 0 {
+                return None;
+            }
+            if limited.is_some_and(|team| self.bytes_of_team(team, &agent.id) > free_bytes) {
                 return None;
             }
             let rank = (
@@ -170,6 +188,13 @@ impl Backups {
         });
         let (_, agent) = candidates.min_by_key(|(rank, _)| *rank)?;
         Some(Arc::clone(agent))
+    }
+
+    fn bytes_of_team(&self, team: &Zone, agent_id: &AgentId) -> u64 {
+        let ids = self.by_agent.get(agent_id).into_iter().flatten();
+        let stored = ids.map(|id| &self.records[id].backup);
+        let own = stored.filter(|backup| Zone::of_app(&backup.app.shown()) == *team);
+        own.fold(0, |sum, backup| sum.saturating_add(backup.bytes))
     }
 }
 
@@ -247,7 +272,7 @@ impl Backups {
     fn on_backup_seen(&mut self, agent: &Arc<Agent>, stored: StoredBackup, turn: &mut Turn<'_>) {
         let StoredBackup { label, bytes } = stored;
         let Some(mut record) = self.records.get(&label.id).cloned() else {
-            if !self.copies.contains_key(&label.id)
+            if !self.attempts.contains_key(&label.id)
                 && self.records.len() < BACKUPS_MAX
                 && let Some(app) = PathId::of_volume(&label.volume)
             {
@@ -257,13 +282,24 @@ impl Backups {
                     agent: Arc::clone(agent),
                     bytes,
                     origin: BackupOrigin::Found,
+                    repository: None,
+                    contents: crate::BackupContents::Unknown,
                 });
-                let deletion = None;
-                self.put(BackupRecord { backup, deletion }, turn.step);
+                self.put(BackupRecord::new(backup), turn.step);
             }
             return;
         };
         let recorded = &record.backup;
+        if recorded.repository.is_some() {
+            return;
+        }
+        if recorded.agent.id == agent.id
+            && recorded.bytes != bytes
+            && !matches!(record.condition, Condition::Damaged(..))
+        {
+            let why = format!("its file has {bytes} bytes instead of {}", recorded.bytes);
+            return self.mark_damaged(&label.id, &why, turn);
+        }
         // A backup never changes, so a host with a new id or address, or even its clone, may take
         // the place of an agent that no longer provides it.
         let is_lost = matches!(

@@ -1,21 +1,42 @@
-//! Lists backups for users, warns about missing ones, and chooses the one that a restore uses.
+//! Lists backups for users, and chooses the one that a restore uses.
 
-use super::super::{after, of_app};
-use super::{Apps, BackupSchedule, Volumes, elapsed};
-use crate::api::{Availability, Backup, BackupOrigin, BackupStatus, BackupView, DataWarning};
-use crate::definition::{App, PathId, Version};
+use super::super::of_app;
+use super::{Apps, BackupRecord, Backups, Condition, Volumes};
+use crate::api::{Availability, Backup, BackupOrigin, BackupStatus, BackupView};
+use crate::definition::{App, BackupPolicy, PathId, Version};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::time::Duration;
 use tepui_core::time::Wall;
 
-/// The least time that a backup may take before the previous one counts as too old.
-const LATENESS_MIN: Duration = Duration::from_secs(10);
-/// How many attempts in a row must fail for a warning. The first often meets a starting database.
-const FAILURES_FOR_WARNING: u32 = 3;
+impl Backups {
+    fn view(&self, record: &BackupRecord) -> BackupView {
+        let id = &record.backup.label.id;
+        BackupView {
+            backup: Arc::clone(&record.backup),
+            availability: self.availability(&record.backup),
+            deletion: record.deletion.map(|(cause, _)| cause),
+            verified_at: match record.condition {
+                Condition::Verified(at) => Some(at),
+                _ => None,
+            },
+            is_verifying: self.verifier.is_requested(id),
+            problem: match &record.condition {
+                Condition::Damaged(_, why) => Some(why.clone()),
+                _ => self.verifier.failure(id).cloned(),
+            },
+        }
+    }
+}
+
+/// The policy of the latest version of an app or named volume that has one.
+fn last_policy(id: &PathId, apps: Apps<'_>) -> Option<BackupPolicy> {
+    let versions = apps.catalog.versions_of(id)?.iter().rev();
+    let mut definitions = versions.filter_map(|version| apps.catalog.archive.get(id, *version));
+    definitions.find_map(|definition| definition.app.backup.clone())
+}
 
 impl Volumes {
     /// Lists all backups, ordered by volume, the newest first.
@@ -25,11 +46,7 @@ impl Volumes {
         for ids in backups.by_volume.values() {
             let mut records = Vec::from_iter(ids.iter().map(|id| &backups.records[id]));
             records.sort_by_key(|record| rank(&record.backup));
-            views.extend(records.iter().rev().map(|record| BackupView {
-                backup: Arc::clone(&record.backup),
-                availability: backups.stores.availability(&record.backup),
-                deletion: record.deletion.map(|(cause, _)| cause),
-            }));
+            views.extend(records.iter().rev().map(|record| backups.view(record)));
         }
         views
     }
@@ -48,9 +65,16 @@ impl Volumes {
         found
     }
 
+    /// The newest backup of an app or a named volume that can be read now.
+    pub fn newest_available(&self, id: &PathId) -> Option<&Arc<Backup>> {
+        let mut all = self.backups_of_app(id);
+        all.retain(|backup| self.availability(backup) == Availability::Available);
+        Backup::newest(all)
+    }
+
     /// Whether a backup can be read now.
     pub fn availability(&self, backup: &Backup) -> Availability {
-        self.backups.stores.availability(backup)
+        self.backups.availability(backup)
     }
 
     /// See [`crate::Services::endangers_backups`].
@@ -58,11 +82,10 @@ impl Volumes {
         let Some(new) = &after.backup else {
             return false;
         };
-        if let Some(old) = before.and_then(|app| app.backup.as_ref())
-            && new.keep >= old.keep
-            && new.every >= old.every
-            && new.command == old.command
-        {
+        let current = before.and_then(|app| app.backup.clone());
+        // A user who may remove a schedule may put it back.
+        let old = current.or_else(|| last_policy(&after.id, apps));
+        if old.is_some_and(|old| !new.endangers(&old)) {
             return false;
         }
         apps.attached_keys(&after.id).iter().any(|key| {
@@ -88,6 +111,10 @@ impl Volumes {
                     newest: newest.map(|backup| Arc::clone(&backup.label.id)),
                     is_requested: schedule.is_some_and(|one| one.is_requested),
                     failure: failure.map(|failure| failure.why.clone()),
+                    activity: self.backups.activity(key),
+                    warning: self.why_no_backup(id, apps),
+                    is_tested: false,
+                    test_passed_at: None,
                 });
             }
         }
@@ -119,108 +146,61 @@ impl Volumes {
         key: &str,
         apps: Apps<'_>,
     ) -> Option<String> {
+        if self.is_recovering(key) {
+            return Some("The cluster restores it from its backup: see `tepui backups`.".into());
+        }
         let backup = self.backup_for_restore(id, key, apps)?;
         let id = id.shown();
+        let location = backup.location();
         Some(format!(
             "If the data is lost, `tepui volumes restore {id}` starts the app from its newest \
-             backup, of {} on {}. `tepui volumes set-aside {key}` starts it without that data.",
+             backup, of {} {location}. `tepui volumes set-aside {key}` starts it without that \
+             data.",
             Version(backup.label.taken_at),
-            backup.agent.hostname
         ))
     }
 
-    /// At most one warning for each app whose backups are not as its definition asks.
-    pub(in crate::volumes) fn backup_warnings<'a>(
-        &'a self,
-        apps: Apps<'a>,
-    ) -> impl Iterator<Item = &'a DataWarning> {
-        let all = self.backups.warnings.values();
-        all.filter(move |warning| apps.backup_policy(&warning.app).is_some())
-    }
-
-    pub fn why_no_backup(&self, id: &PathId, apps: Apps<'_>) -> Option<String> {
-        apps.backup_policy(id)?;
-        Some(self.backups.warnings.get(id)?.text.clone())
-    }
-
-    pub(super) fn update_backup_warnings(&mut self, now: Wall, apps: Apps<'_>) {
-        let mut warnings = BTreeMap::new();
-        for (key, schedule) in &self.backups.schedules {
-            if let Some(warning) = self.backup_warning(key, schedule, now, apps) {
-                warnings.entry(warning.app.clone()).or_insert(warning);
-            }
-        }
-        self.backups.warnings = warnings;
-    }
-
-    fn backup_warning(
-        &self,
-        key: &Arc<str>,
-        schedule: &BackupSchedule,
-        now: Wall,
-        apps: Apps<'_>,
-    ) -> Option<DataWarning> {
-        let app = PathId::of_volume(key)?;
-        let policy = apps.backup_policy(&app)?;
-        // A stopped instance writes nothing, and one that cannot start is reported for that.
-        if app.is_named_volume() {
-            if !apps.is_in_use(&app) {
-                return None;
-            }
-        } else {
-            apps.services.get(&app)?.task_on(key)?;
-        }
-        let backups = &self.backups;
-        let usable = backups.of_volume(key).filter(|backup| {
-            let availability = backups.stores.availability(backup);
-            matches!(
-                availability,
-                Availability::Available | Availability::Unknown
-            )
+    /// Says how to restore into `into` from the newest other backup of the same volume.
+    pub fn advice_on_other_backup(&self, backup: &Backup, into: &PathId) -> String {
+        let others = self.backups.of_volume(&backup.label.volume).filter(|one| {
+            one.label.id != backup.label.id && self.availability(one) == Availability::Available
         });
-        let last = usable.map(|backup| backup.label.taken_at).max();
-        let reference = last.unwrap_or(schedule.since);
-        // The next backup starts within one period, and has half a period to complete.
-        let limit = policy.every + (policy.every / 2).max(LATENESS_MIN);
-        let is_too_old = elapsed(reference, now) > limit;
-        let since = match &schedule.failure {
-            _ if is_too_old => after(reference, limit),
-            // The host with the period's backup has returned, so no attempt will clear the failure.
-            Some(failure) if failure.attempts == 0 && self.has_current_backup(key, policy, now) => {
-                return None;
-            }
-            Some(failure) if !(1..FAILURES_FOR_WARNING).contains(&failure.attempts) => failure.at,
-            _ => return None,
+        let Some(other) = Backup::newest(others) else {
+            return String::from("Its volume has no other available backup");
         };
-        let mut text = match last {
-            Some(at) if is_too_old => format!("Its last backup, of {}, is too old.", Version(at)),
-            Some(at) => format!("Its last backup is of {}.", Version(at)),
-            None => match self.backup_for_restore(&app, key, apps) {
-                Some(earlier) if self.availability(earlier) == Availability::Available => format!(
-                    "Its last backup, of {}, is from before its volume was moved or replaced.",
-                    Version(earlier.label.taken_at)
-                ),
-                _ => String::from("It has no backup that can be restored."),
-            },
-        };
-        if let Some(failure) = &schedule.failure {
-            let why = failure.why.trim_end_matches('.');
-            text.push_str(&format!(" The last attempt failed: {why}."));
+        let id = other.short_id();
+        format!(
+            "The newest available one is {id} ({}): `tepui volumes restore {} --backup {id}` \
+             restores it",
+            Version(other.label.taken_at),
+            into.shown()
+        )
+    }
+
+    /// Why a backup is damaged.
+    pub fn damage_of(&self, backup: &Backup) -> Option<&String> {
+        match &self.backups.records.get(&backup.label.id)?.condition {
+            Condition::Damaged(_, why) => Some(why),
+            _ => None,
         }
-        let name = app.shown();
-        text.push_str(&format!(" `tepui volumes backup {name}` tries again."));
-        Some(DataWarning {
-            app,
-            is_critical: false,
-            is_about_backups: true,
-            is_note: false,
-            since,
-            text,
-        })
     }
 }
 
 impl Backup {
+    /// The start of its id, as messages and tables show it.
+    pub(crate) fn short_id(&self) -> String {
+        self.label.id.chars().take(8).collect()
+    }
+
+    /// Where it is, such as "on host-2".
+    #[must_use]
+    pub fn location(&self) -> String {
+        match &self.repository {
+            Some(_) => String::from("outside the cluster"),
+            None => format!("on {}", self.agent.hostname),
+        }
+    }
+
     /// The newest of these backups. A clock may have jumped, so times only order the backups of
     /// different volumes.
     pub(crate) fn newest<'a>(

@@ -6,11 +6,13 @@
 
 use crate::container::sandbox::create_private;
 use parking_lot::Mutex;
-use rustix::fs::statvfs;
+use rustix::fs::{Advice, fadvise, statvfs};
+use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use tepui_core::agent::backup_space::Disk;
 use tepui_images::volume::copy_verified;
@@ -77,18 +79,38 @@ impl BackupId {
     }
 }
 
+/// The space that each volume may still fill, with a directory on the volume's disk.
+#[derive(Clone, Debug, Default)]
+pub struct Promises(pub Vec<(PathBuf, u64)>);
+
+impl Promises {
+    /// The sum for the file system of `path`.
+    #[must_use]
+    pub fn on_disk_of(&self, path: &Path) -> u64 {
+        let device = |path: &Path| path.metadata().map(|found| found.dev()).ok();
+        let own = self
+            .0
+            .iter()
+            .filter(|(disk, _)| disk == path || device(disk) == device(path));
+        own.fold(0, |sum, (_, bytes)| sum.saturating_add(*bytes))
+    }
+}
+
 /// The directory with the backups.
 #[derive(Clone, Debug)]
 pub struct BackupStore {
     root: PathBuf,
+    /// See [`Disk::promised_bytes`].
+    promised_bytes: u64,
 }
 
 impl BackupStore {
     /// The store in the work directory `root`.
     #[must_use]
-    pub fn new(root: &Path) -> BackupStore {
+    pub fn new(root: &Path, promises: &Promises) -> BackupStore {
         BackupStore {
             root: root.to_owned(),
+            promised_bytes: promises.on_disk_of(root),
         }
     }
 
@@ -145,7 +167,7 @@ impl BackupStore {
                 _ => {}
             }
         }
-        let free_bytes = disk_of(&self.root)?.reported_bytes(all.len());
+        let free_bytes = disk_of(&self.root, self.promised_bytes)?.reported_bytes(all.len());
         Ok((all, free_bytes))
     }
 
@@ -164,7 +186,7 @@ impl BackupStore {
         let store = || {
             let mut sink = SpaceChecked {
                 file: File::create(&part)?,
-                root: &self.root,
+                store: self,
                 allowed: 0,
             };
             let bytes = copy_verified(source, &mut sink)?;
@@ -189,6 +211,20 @@ impl BackupStore {
         File::open(self.file(id, "tar"))
     }
 
+    /// Reads a backup, and returns its size.
+    ///
+    /// # Errors
+    /// `InvalidData` if it is damaged, even if the disk cannot read it.
+    pub fn verify(&self, id: &BackupId) -> io::Result<u64> {
+        let file = self.open(id)?;
+        // The page cache would hide what is on the disk.
+        let _ = fadvise(&file, 0, None, Advice::DontNeed);
+        copy_verified(file, &mut io::sink()).map_err(|error| match Errno::from_io_error(&error) {
+            Some(Errno::IO) => io::Error::new(io::ErrorKind::InvalidData, error),
+            _ => error,
+        })
+    }
+
     /// Deletes a backup durably.
     ///
     /// # Errors
@@ -208,32 +244,34 @@ fn remove_if_present(path: &Path) -> io::Result<()> {
 }
 
 /// The space that backups may use on the disk of `path`.
-pub(super) fn free_bytes(path: &Path) -> io::Result<u64> {
-    Ok(disk_of(path)?.usable_bytes())
+pub(super) fn free_bytes(path: &Path, promised_bytes: u64) -> io::Result<u64> {
+    Ok(disk_of(path, promised_bytes)?.usable_bytes())
 }
 
 /// The space that transfers must leave free on the disk of `path`.
 pub(super) fn reserve_bytes(path: &Path) -> io::Result<u64> {
-    let total_bytes = disk_of(path)?.total_bytes;
+    let total_bytes = disk_of(path, 0)?.total_bytes;
     let empty = Disk {
         total_bytes,
         available_bytes: total_bytes,
+        promised_bytes: 0,
     };
     Ok(total_bytes - empty.usable_bytes())
 }
 
-fn disk_of(path: &Path) -> io::Result<Disk> {
+fn disk_of(path: &Path, promised_bytes: u64) -> io::Result<Disk> {
     let disk = statvfs(path)?;
     Ok(Disk {
         total_bytes: disk.f_blocks.saturating_mul(disk.f_frsize),
         available_bytes: disk.f_bavail.saturating_mul(disk.f_frsize),
+        promised_bytes,
     })
 }
 
 /// A file that refuses to grow into the space that is left for tasks.
 struct SpaceChecked<'a> {
     file: File,
-    root: &'a Path,
+    store: &'a BackupStore,
     /// How many bytes may be written before the next check.
     allowed: u64,
 }
@@ -242,7 +280,8 @@ impl Write for SpaceChecked<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let count = bytes.len() as u64;
         if self.allowed < count {
-            self.allowed = free_bytes(self.root)?.min(CHECK_BYTES.max(count));
+            let free = free_bytes(&self.store.root, self.store.promised_bytes)?;
+            self.allowed = free.min(CHECK_BYTES.max(count));
         }
         let Some(allowed) = self.allowed.checked_sub(count) else {
             let why = "its disk has no space for this backup";
@@ -271,7 +310,7 @@ mod tests {
         let mut archive = Vec::new();
         let volumes = [(String::from("data"), data.path().to_owned())];
         tepui_images::volume::pack(&volumes, &mut archive).unwrap();
-        let store = BackupStore::new(root.path());
+        let store = BackupStore::new(root.path(), &Promises::default());
         let id = BackupId::parse("a-1").unwrap();
         let label: Label = serde_json::from_str(LABEL).unwrap();
 
@@ -288,6 +327,12 @@ mod tests {
             assert_eq!(error.to_string() == "the disk is gone", bad == failed);
             assert_eq!(fs::read_dir(store.directory()).unwrap().count(), 0);
         }
+
+        let everything = Promises(vec![(data.path().to_owned(), u64::MAX)]);
+        let promised = BackupStore::new(root.path(), &everything);
+        assert_eq!(promised.list().unwrap().1, 0);
+        let refused = promised.receive(&id, &label, &archive[..]).unwrap_err();
+        assert_eq!(refused.kind(), io::ErrorKind::StorageFull);
 
         let bytes = store.receive(&id, &label, &archive[..]).unwrap();
         assert_eq!(bytes, archive.len() as u64);

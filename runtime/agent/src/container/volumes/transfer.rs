@@ -1,6 +1,7 @@
 //! Saves the volumes of an app instance to an archive, and restores an archive into empty volumes.
 
 use super::backups::reserve_bytes;
+use super::dump::Dump;
 use super::removal::{DOOMED, create_numbered, delete_later};
 use super::{directory_of, disk_root, seeds};
 use crate::container::sandbox::create_passable;
@@ -39,11 +40,11 @@ pub fn is_wiping() -> bool {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VolumeLocation {
     /// The volume's directory name in an archive: its container path, escaped into one component.
-    name: String,
+    pub(super) name: String,
     id: String,
     directory: PathBuf,
     /// The volume's own directory, if `directory` is a copy of it.
-    original: Option<PathBuf>,
+    pub(super) original: Option<PathBuf>,
     disk: PathBuf,
     /// The volume's size. `None` if only its disk limits it.
     bytes: Option<u64>,
@@ -80,6 +81,12 @@ impl VolumeLocation {
         &self.directory
     }
 
+    /// A directory on the volume's disk.
+    #[must_use]
+    pub fn disk(&self) -> &Path {
+        &self.disk
+    }
+
     /// Whether the volume has this persistence id.
     #[must_use]
     pub fn has_id(&self, id: &str) -> bool {
@@ -94,6 +101,16 @@ impl VolumeLocation {
     /// Lets the volume take more data than its resource's size.
     pub fn remove_size(&mut self) {
         self.bytes = None;
+    }
+
+    /// Stands for this volume in the restore of a dump, which is staged in the directory `root`.
+    #[must_use]
+    pub fn for_dump(&self, root: &Path) -> VolumeLocation {
+        VolumeLocation {
+            disk: root.to_owned(),
+            bytes: None,
+            ..self.clone()
+        }
     }
 
     /// Describes the volume to the unpacker. The names may differ between a named volume and the
@@ -173,6 +190,22 @@ impl Staged {
         format: Format,
         is_trusted: bool,
     ) -> io::Result<Staged> {
+        Staged::fill(volumes, |targets| match (format, targets) {
+            (Format::Saved, _) => unpack(source, targets, is_trusted),
+            (Format::Tar, [target]) => import(source, target, is_trusted),
+            (Format::Tar, _) => {
+                let why = "a tar file can be imported into only one volume";
+                Err(io::Error::new(io::ErrorKind::InvalidData, why))
+            }
+        })
+    }
+
+    /// Lets `write` create the directories of the targets, which are in the order of the app's
+    /// definition. Each one's parent is private, and is deleted afterwards.
+    pub(super) fn fill(
+        volumes: &[VolumeLocation],
+        write: impl FnOnce(&[Target]) -> io::Result<()>,
+    ) -> io::Result<Staged> {
         let mut staged = Staged::default();
         // An id ends with the volume's index in its app's definition.
         let mut volumes = Vec::from_iter(volumes);
@@ -192,16 +225,18 @@ impl Staged {
             .iter()
             .map(|(staging_dir, _)| File::open(staging_dir))
             .collect::<io::Result<Vec<File>>>()?;
-        match (format, &targets[..]) {
-            (Format::Saved, _) => unpack(source, &targets, is_trusted)?,
-            (Format::Tar, [target]) => import(source, target, is_trusted)?,
-            (Format::Tar, _) => {
-                let why = "a tar file can be imported into only one volume";
-                return Err(io::Error::new(io::ErrorKind::InvalidData, why));
-            }
-        }
+        write(&targets)?;
         disks.iter().try_for_each(syncfs)?;
         Ok(staged)
+    }
+
+    /// Moves the data of the only volume into a sandbox instead.
+    ///
+    /// # Errors
+    /// If an I/O operation fails.
+    pub fn hand_over(self, dump: &mut Dump) -> io::Result<()> {
+        let mut all = self.0.iter();
+        all.try_for_each(|(staging_dir, _)| dump.receive(&staging_dir.join(DATA)))
     }
 
     /// Moves the data into the volumes, and returns once that is durable.

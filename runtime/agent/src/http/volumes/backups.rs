@@ -1,15 +1,16 @@
 //! The backups that this agent stores. `GET /backups` lists them, and `GET /backups/archive?id=ID`
 //! returns one. For a scheduler, `PUT` to that path fetches a new one from another agent, and
-//! `DELETE` deletes one.
+//! `DELETE` deletes one. `POST /backups/verify?id=ID` reads one.
 
 use super::super::AgentHttp;
 use super::export::{self, Ticket};
+use super::loading;
 use super::{
-    CHUNK_BYTES, CHUNKS_MAX, Source, TRANSFERS, archive_response, fill, on_thread, receive,
+    CHUNK_BYTES, CHUNKS_MAX, Source, TRANSFERS, archive_response, fill, on_thread, place, receive,
     send_failure,
 };
 use crate::container::volumes::app_of_key;
-use crate::container::volumes::backups::{BackupId, BackupStore, Label, Stored};
+use crate::container::volumes::backups::{BackupId, BackupStore, Label, Promises, Stored};
 use axum::Extension;
 use axum::body::{Body, Bytes};
 use axum::extract::State;
@@ -34,17 +35,22 @@ use tepui_process::http::ending;
 use tepui_process::http::hangup::Hangup;
 use tepui_process::http::reply::{Answered, Parameters, json, text};
 use tepui_process::net::socket::TcpTimeouts;
+use tepui_restic::api;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
 
 const LIST: &str = "/backups";
 const ARCHIVE: &str = "/backups/archive";
+const VERIFY: &str = "/backups/verify";
 
 /// Limits the threads for listings and deletions, which a hung disk would accumulate.
 static DISK_CALLS: Semaphore = Semaphore::const_new(8);
 /// Limits the backups that are received at a time. It is not shared with the transfers that send,
 /// so that two agents never wait for each other.
 static RECEIVING: Semaphore = Semaphore::const_new(4);
+/// The same for those with a command, which may take hours before it sends anything.
+static AWAITING_COMMANDS: Semaphore = Semaphore::const_new(super::reading::COMMANDS_MAX);
+static VERIFYING: Semaphore = Semaphore::const_new(2);
 
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 const REASON_BYTES_MAX: usize = 64 << 10;
@@ -55,9 +61,12 @@ pub(in super::super) fn routes() -> Routes<AgentHttp> {
     Routes::new()
         .route(LIST, get(list))
         .route(ARCHIVE, get(send).put(fetch).delete(delete))
+        .route(VERIFY, post(verify))
+        .route(api::WORK, post(place::work))
         .route(export::EXPORT, post(export::register))
         .route(export::TRANSFER, post(export::transfer))
         .route(fill::PATH, get(fill::inspect).post(fill::fetch))
+        .route(loading::CHECK, post(loading::check))
 }
 
 /// What the gate requires for these routes. Only schedulers change backups, so that each change has
@@ -66,7 +75,13 @@ pub(in super::super) fn need(head: &Parts) -> Option<Need> {
     match head.uri.path() {
         LIST => Some(Need::Partly(Action::ViewContainers)),
         ARCHIVE if head.method == Method::GET => Some(Need::Partly(Action::ManageData)),
-        ARCHIVE | export::EXPORT | export::TRANSFER | fill::PATH => Some(Need::Node),
+        ARCHIVE
+        | VERIFY
+        | api::WORK
+        | export::EXPORT
+        | export::TRANSFER
+        | fill::PATH
+        | loading::CHECK => Some(Need::Node),
         _ => None,
     }
 }
@@ -93,10 +108,11 @@ async fn on_disk<T: Send + 'static>(
     work: impl FnOnce(&BackupStore) -> io::Result<T> + Send + 'static,
 ) -> Result<T, Response> {
     let permit = DISK_CALLS.acquire().await.map_err(|_| ending())?;
-    let store = BackupStore::new(agent.work_dir.root());
+    let work_dir = agent.work_dir.clone();
+    let promises = agent.promises(&[]).await;
     let done = on_thread(move || {
         let _permit = permit;
-        work(&store)
+        work(&BackupStore::new(work_dir.root(), &promises))
     });
     let result = done.await.map_err(|_| ending())?;
     result.map_err(|error| text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
@@ -176,6 +192,25 @@ pub(super) async fn respond_with(agent: &AgentHttp, hangup: Hangup, id: BackupId
     }))
 }
 
+async fn verify(State(agent): State<AgentHttp>, caller: Caller, asked: Parameters) -> Answered {
+    refuse_agents(&caller)?;
+    let id = readable(&agent, &caller, &asked).await?;
+    caller.audit_only_refusals();
+    let permit = VERIFYING.acquire().await.map_err(|_| ending())?;
+    let store = BackupStore::new(agent.work_dir.root(), &Promises::default());
+    let read = on_thread(move || {
+        let _permit = permit;
+        store.verify(&id)
+    });
+    match read.await.map_err(|_| ending())? {
+        Ok(bytes) => Ok(json(&json!({ "bytes": bytes }), None)),
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+            Err(text(StatusCode::FAILED_DEPENDENCY, error.to_string()))
+        }
+        Err(error) => Err(text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())),
+    }
+}
+
 async fn delete(State(agent): State<AgentHttp>, caller: Caller, asked: Parameters) -> Answered {
     refuse_agents(&caller)?;
     let id = id_in(&asked)?;
@@ -195,6 +230,8 @@ struct Order {
     ticket: String,
     /// How long that agent may take to respond.
     wait_seconds: u32,
+    #[serde(default)]
+    has_command: bool,
 }
 
 /// Responds with 502 if the other agent is at fault.
@@ -220,7 +257,11 @@ async fn fetch(
         Admission::Refuse => return Err(text(StatusCode::CONFLICT, "another backup has this id")),
         Admission::Fetch => {}
     }
-    let permit = RECEIVING.acquire().await.map_err(|_| ending())?;
+    let limit = match order.has_command {
+        true => &AWAITING_COMMANDS,
+        false => &RECEIVING,
+    };
+    let permit = limit.acquire().await.map_err(|_| ending())?;
     let redemption = Redemption {
         source: &order.source,
         ticket: &order.ticket,
@@ -229,9 +270,11 @@ async fn fetch(
     };
     let mut archive = redemption.send().await?;
     let (sender, chunks) = mpsc::channel(CHUNKS_MAX);
-    let store = BackupStore::new(agent.work_dir.root());
+    let work_dir = agent.work_dir.clone();
+    let promises = agent.promises(&[]).await;
     let stored = on_thread(move || {
         let _permit = permit;
+        let store = BackupStore::new(work_dir.root(), &promises);
         let rest = Bytes::new();
         store.receive(&id, &order.label, Source { chunks, rest })
     });

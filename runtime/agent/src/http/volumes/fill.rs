@@ -5,7 +5,8 @@
 
 use super::super::AgentHttp;
 use super::backups::{Redemption, read_json, refuse_agents};
-use super::{CHUNKS_MAX, Filling, admit, on_thread, receive};
+use super::loading::Destination;
+use super::{CHUNKS_MAX, admit, on_thread, receive, unpacking};
 use crate::container::volumes::transfer::{Format, VolumeLocation};
 use axum::body::Body;
 use axum::extract::State;
@@ -20,6 +21,7 @@ use tepui_http::secure::{Expect, connect};
 use tepui_process::access::Caller;
 use tepui_process::http::ending;
 use tepui_process::http::reply::{Answered, Parameters, json, text};
+use tepui_restic::api::Command;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
@@ -78,6 +80,8 @@ struct Order {
     ticket: String,
     /// Whether the operation's author is an administrator.
     keeps_set_id: bool,
+    /// Loads the export, which is a dump.
+    command: Option<Command>,
     operation: String,
     author: Option<String>,
 }
@@ -91,11 +95,11 @@ pub(super) async fn fetch(
 ) -> Answered {
     refuse_agents(&caller)?;
     let order: Order = read_json(&agent, body).await?;
-    let filling = Filling::begin(&agent, &caller, &asked).await?;
+    let destination = Destination::open(&agent, &caller, &asked, order.command).await?;
     let by = order.author.as_deref().map(excerpt);
     caller.specify(&format!(
         "filled volume {} from {} in operation {}{}",
-        filling.named.ids.join(","),
+        destination.ids(),
         excerpt(&order.source),
         excerpt(&order.operation),
         by.map(|author| format!(" of {author}")).unwrap_or_default()
@@ -111,7 +115,7 @@ pub(super) async fn fetch(
     let is_trusted = order.keeps_set_id && caller.rights().is_admin();
     let (sender, chunks) = mpsc::channel(CHUNKS_MAX);
     // If the scheduler disconnects, both futures are dropped, and the archive is incomplete.
-    let completed = filling.complete(&agent, chunks, Format::Saved, is_trusted);
+    let completed = destination.complete(&agent, unpacking(chunks, Format::Saved, is_trusted));
     let (is_whole, completed) = tokio::join!(receive(&mut archive, sender), completed);
     if completed.is_err() && !is_whole {
         return Err(redemption.broken());

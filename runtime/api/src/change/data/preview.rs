@@ -103,6 +103,7 @@ pub struct Warning {
     pub volume_id: String,
     pub backup: Option<Backup>,
     pub count: usize,
+    pub secrets: Vec<String>,
 }
 
 impl Warning {
@@ -152,7 +153,10 @@ impl Warning {
 
     /// Whether users should also read it if they skip the confirmation.
     fn is_hint(&self) -> bool {
-        matches!(&*self.kind, "earlier-data" | "several-lost")
+        matches!(
+            &*self.kind,
+            "earlier-data" | "several-lost" | "changed-secrets"
+        )
     }
 
     /// The warning in words. `None` for an unknown kind.
@@ -183,6 +187,11 @@ impl Warning {
                     backup.age(now)
                 )
             }
+            "changed-secrets" => format!(
+                "These secrets have changed since the backup: {}. If the data contains the earlier \
+                 values, as a database's passwords do, change them there after the restore.",
+                start(&self.secrets.join(", "), 1000)
+            ),
             "several-lost" => {
                 let count = counted(self.count, "volume");
                 format!("{app} has lost {count}: repeat the restore for each.")

@@ -37,8 +37,8 @@ struct HostWait {
     timeout: Duration,
 }
 
-/// Reads one of the scheduler's routes that release 0.2.0 does not have.
-fn read<T: DeserializeOwned>(
+/// Reads one of the scheduler's routes that earlier releases do not have.
+pub(super) fn read<T: DeserializeOwned>(
     session: &mut Session<'_, '_>,
     service: &mut Service,
     path: &str,

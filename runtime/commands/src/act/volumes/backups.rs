@@ -161,11 +161,20 @@ impl Backups {
         backup: &Backup,
         app: &str,
     ) -> Result<Endpoint, Failure> {
+        if let Some(repository) = &backup.repository {
+            return Err(failed(format!(
+                "the backup {} is outside the cluster, so read it with restic: its repository is \
+                 {repository}, and its tag is id={}",
+                backup.short_id(),
+                backup.id
+            )));
+        }
         let path = format!("/backups/archive?id={}", encoded(&backup.id));
         let place = backup.place();
         let why = match &*backup.state {
             "unreachable" => format!("{place} does not respond"),
             "missing" => format!("{place} no longer has it"),
+            "damaged" => String::from("it is damaged"),
             _ => return Endpoint::at(session, service, &backup.agent_id, &place, path),
         };
         let now = session.now();
@@ -224,12 +233,20 @@ pub fn list(
     } else {
         table(session, &backups)?;
     }
+    let mut notes = Vec::new();
     for status in &volumes {
-        if let Some(why) = &status.failure {
-            let owner = status.volume.as_ref().unwrap_or(&status.app_id);
-            let text = format!("The last backup of {owner} failed: {why}");
-            session.hint(format_args!("{}", session.shown(&text)));
-        }
+        let owner = status.volume.as_ref().unwrap_or(&status.app_id);
+        let failed = status.failure.iter();
+        notes.extend(failed.map(|why| format!("The last backup of {owner} failed: {why}")));
+        let active = status.activity.iter();
+        notes.extend(active.map(|what| format!("The next backup of {owner} {what}.")));
+    }
+    for backup in &backups {
+        let problem = backup.problem.iter();
+        notes.extend(problem.map(|why| format!("Cannot read {}: {why}", backup.short_id())));
+    }
+    for text in &notes {
+        session.hint(format_args!("{}", session.shown(text)));
     }
     Ok(())
 }
@@ -249,6 +266,7 @@ fn table(session: &mut Session<'_, '_>, backups: &[Backup]) -> Result<(), Failur
     let rows = backups.iter().map(|one| {
         let tone = match &*one.state {
             "available" => Tone::Plain,
+            "damaged" => Tone::Bad,
             _ => Tone::Quiet,
         };
         let volume = one.volume_id.rsplit('.').next().unwrap_or_default();
@@ -258,8 +276,14 @@ fn table(session: &mut Session<'_, '_>, backups: &[Backup]) -> Result<(), Failur
                 .map_or(one.app_id.clone(), |name| format!("volume:{name}")),
             span(now.since(one.taken_at)),
             one.state.clone(),
-            (names.get(&one.agent_id).cloned()).unwrap_or_else(|| one.place()),
-            bytes(one.bytes),
+            match one.repository {
+                Some(_) => String::from("(outside)"),
+                None => (names.get(&one.agent_id).cloned()).unwrap_or_else(|| one.place()),
+            },
+            match one.bytes {
+                0 => String::from("-"),
+                size => bytes(size),
+            },
             one.origin.clone(),
             volume.chars().take(SHORT_ID).collect(),
             one.short_id(),
@@ -322,7 +346,6 @@ mod tests {
         Backup {
             id: id.into(),
             app_id: "/db".into(),
-            volume: None,
             volume_id: volume.into(),
             agent_id: agent.into(),
             host: agent.into(),
@@ -331,6 +354,7 @@ mod tests {
             bytes: 1,
             origin: "scheduled".into(),
             state: "available".into(),
+            ..Backup::default()
         }
     }
 

@@ -1,8 +1,8 @@
 //! `tepui volumes`: the persistent volumes of apps, and the named volumes of groups.
 
-mod backups;
+pub(super) mod backups;
 mod change;
-mod named;
+pub(super) mod named;
 mod transfer;
 
 use super::Consent;

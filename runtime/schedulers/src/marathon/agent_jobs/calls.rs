@@ -1,5 +1,6 @@
 //! Makes an [`AgentCall`] over HTTP.
 
+use super::place;
 use crate::marathon::load::agent_address;
 use axum::body::Bytes;
 use axum::http::{Method, StatusCode};
@@ -11,9 +12,10 @@ use tepui_core::time::Wall;
 use tepui_http::secure::{Expect, connect};
 use tepui_http::{Link, encoded};
 use tepui_process::net::socket::TcpTimeouts;
+use tepui_restic::api;
 use tepui_services::{
-    AgentCall, AgentError, AgentErrorKind, AgentRequest, AgentResponse, BackupLabel,
-    ExchangedVolume, StoredBackup, Transfer, VolumeSet,
+    AgentCall, AgentError, AgentErrorKind, AgentRequest, AgentResponse, BackupCommand, BackupLabel,
+    ExchangedVolume, PlaceWork, StoredBackup, Transfer, VolumeSet,
 };
 use tepui_workload::Agent;
 use tokio::time::{sleep, timeout};
@@ -21,12 +23,22 @@ use tokio::time::{sleep, timeout};
 /// The maximum response size, enough for the 10,000 backups that an agent may have.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
 
-/// `scheduler` is the framework's name.
-pub async fn make(call: &AgentCall, scheduler: &str) -> Result<AgentResponse, AgentError> {
+/// `scheduler` is the framework's name, and `master` the leader's address.
+pub async fn make(
+    call: &AgentCall,
+    scheduler: &str,
+    master: Option<&str>,
+) -> Result<AgentResponse, AgentError> {
     if !call.delay.is_zero() {
         sleep(call.delay).await;
     }
-    let (method, path, body) = encode(&call.request, scheduler);
+    let (method, path, body) = match &call.request {
+        AgentRequest::InPlace(repository, work) => {
+            let (path, order) = place::order(master, repository, work).await?;
+            (Method::POST, path, json!(order))
+        }
+        request => encode(request, scheduler),
+    };
     let sent = timeout(call.timeout, send(&call.agent, method, &path, &body)).await;
     let other = |error: io::Error| AgentError {
         kind: AgentErrorKind::Other,
@@ -45,13 +57,14 @@ pub async fn make(call: &AgentCall, scheduler: &str) -> Result<AgentResponse, Ag
     let kind = match status.as_u16() {
         404 | 409 | 503 => AgentErrorKind::NotReady,
         502 => AgentErrorKind::OfSource,
+        api::STATUS_DAMAGED => AgentErrorKind::Damaged,
         _ => AgentErrorKind::Other,
     };
     Err(AgentError { kind, why })
 }
 
 /// The parameters by which an agent's routes name volumes.
-fn volumes_query(volumes: &VolumeSet) -> String {
+pub(super) fn volumes_query(volumes: &VolumeSet) -> String {
     let ids = Vec::from_iter(volumes.ids().map(|id| encoded(&id))).join(",");
     format!("role={}&ids={ids}", encoded(volumes.role.as_str()))
 }
@@ -79,6 +92,14 @@ fn exchange_path(transfer: &Transfer, from: &ExchangedVolume) -> String {
     path
 }
 
+pub(super) fn command_of(command: &BackupCommand) -> api::Command {
+    api::Command {
+        task_id: command.task_id.to_string(),
+        text: command.text.clone(),
+        timeout_seconds: u32::try_from(command.timeout.as_secs()).unwrap_or(u32::MAX),
+    }
+}
+
 fn address_of(agent: &Agent) -> String {
     agent_address(&agent.hostname, agent.port)
 }
@@ -94,13 +115,7 @@ fn encode(request: &AgentRequest, scheduler: &str) -> (Method, String, Value) {
             is_live,
             command,
         } => {
-            let command = command.as_ref().map(|command| {
-                json!({
-                    "task_id": command.task_id.as_str(),
-                    "text": command.text,
-                    "timeout_seconds": command.timeout.as_secs(),
-                })
-            });
+            let command = command.as_ref().map(command_of);
             let path = format!("/backups/export?{}", volumes_query(volumes));
             let body = json!({ "live": is_live, "command": command });
             (Method::POST, path, body)
@@ -113,6 +128,7 @@ fn encode(request: &AgentRequest, scheduler: &str) -> (Method, String, Value) {
             label,
             export,
             wait,
+            has_command,
         } => {
             let body = json!({
                 "label": {
@@ -124,8 +140,18 @@ fn encode(request: &AgentRequest, scheduler: &str) -> (Method, String, Value) {
                 "source": address_of(&export.source),
                 "ticket": export.ticket,
                 "wait_seconds": wait.as_secs(),
+                "has_command": has_command,
             });
             (Method::PUT, archive(&label.id), body)
+        }
+        AgentRequest::VerifyBackup(id) => {
+            let path = format!("/backups/verify?id={}", encoded(id));
+            (Method::POST, path, Value::Null)
+        }
+        AgentRequest::InPlace(..) => unreachable!("this request needs credentials"),
+        AgentRequest::CheckData(volumes, command) => {
+            let path = format!("/volumes/check?{}", volumes_query(volumes));
+            (Method::POST, path, json!(command_of(command)))
         }
         AgentRequest::Inspect(volumes) => (Method::GET, fill(volumes), Value::Null),
         AgentRequest::InspectAndReach(volumes, source) => {
@@ -148,6 +174,7 @@ fn encode(request: &AgentRequest, scheduler: &str) -> (Method, String, Value) {
             let body = json!({
                 "source": address_of(&export.source),
                 "ticket": export.ticket,
+                "command": transfer.step.command().map(command_of),
                 "keeps_set_id": transfer.keeps_set_id,
                 "operation": transfer.procedure.as_str(),
                 "author": transfer.author,
@@ -168,6 +195,7 @@ struct Answer {
     bytes: Option<u64>,
     filled: Option<bool>,
     data_in: Option<String>,
+    snapshots: Option<Vec<api::Label>>,
 }
 
 #[derive(Deserialize)]
@@ -184,11 +212,24 @@ fn decode(request: &AgentRequest, body: &[u8]) -> io::Result<AgentResponse> {
     let answer: Answer = serde_json::from_slice(body)?;
     let response = match request {
         AgentRequest::ListBackups => listing(answer),
-        AgentRequest::DeleteBackup(_) | AgentRequest::Fill(..) => Some(AgentResponse::Done),
+        AgentRequest::InPlace(_, PlaceWork::List) => {
+            let convert = |all: Vec<_>| all.into_iter().map(place::snapshot_of).collect();
+            Some(AgentResponse::Snapshots(answer.snapshots.map(convert)))
+        }
+        AgentRequest::DeleteBackup(_)
+        | AgentRequest::Fill(..)
+        | AgentRequest::CheckData(..)
+        | AgentRequest::InPlace(_, PlaceWork::Forget { .. } | PlaceWork::Fill(..)) => {
+            Some(AgentResponse::Done)
+        }
         AgentRequest::ExportVolumes { .. } | AgentRequest::ExportBackup(_) => {
             answer.ticket.map(AgentResponse::Ticket)
         }
-        AgentRequest::StoreBackup { .. } => answer.bytes.map(AgentResponse::Stored),
+        AgentRequest::StoreBackup { .. }
+        | AgentRequest::VerifyBackup(_)
+        | AgentRequest::InPlace(_, PlaceWork::Store(..) | PlaceWork::Verify(_)) => {
+            answer.bytes.map(AgentResponse::Stored)
+        }
         AgentRequest::Exchange { .. } => match answer.data_in.as_deref() {
             Some("from") => Some(AgentResponse::Exchanged { is_in_spare: false }),
             Some("to") => Some(AgentResponse::Exchanged { is_in_spare: true }),

@@ -2,6 +2,7 @@
 //! itself goes directly from one agent to another.
 
 mod calls;
+pub mod place;
 
 pub use calls::filling_query;
 
@@ -149,8 +150,21 @@ impl Driver {
                 JobEffect::Call(call) => {
                     let id = call.id;
                     let scheduler = Arc::clone(&self.scheduler);
-                    let made = async move { calls::make(&call, &scheduler).await };
+                    let master = self.instance.status().master;
+                    let made =
+                        async move { calls::make(&call, &scheduler, master.as_deref()).await };
                     self.calls.push((id, self.running.spawn_boxed(made)));
+                }
+                JobEffect::SaveState {
+                    id,
+                    expired,
+                    repositories,
+                } => {
+                    let master = self.instance.status().master;
+                    let saved = async move {
+                        place::save_state(master.as_deref(), &expired, &repositories).await
+                    };
+                    self.calls.push((id, self.running.spawn_boxed(saved)));
                 }
                 JobEffect::Abort(id) => {
                     let aborted = self.calls.iter().filter(|(own, _)| *own == id);

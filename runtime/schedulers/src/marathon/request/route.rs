@@ -34,6 +34,10 @@ pub enum Route {
     SetAside(String),
     Backups,
     Backup(String),
+    VerifyBackup(String),
+    BackupPlace,
+    SaveState,
+    Recovery,
     Operations,
     Operation(String),
     /// An operation id, and the action: `cancel`, `renew` or `uploaded`.
@@ -115,6 +119,10 @@ impl Route {
             ["v2", "usage"] => Route::UsageHistory,
             ["v2", "usage", id @ ..] => Route::Usage(joined(id)),
             ["v2", "backups"] => Route::Backups,
+            ["v2", "backups", id, "verify"] => Route::VerifyBackup((*id).to_owned()),
+            ["v2", "backup-place"] => Route::BackupPlace,
+            ["v2", "backup-place", "save"] => Route::SaveState,
+            ["v2", "backup-place", "recovery"] => Route::Recovery,
             ["v2", "backups", id] => Route::Backup((*id).to_owned()),
             ["v2", "operations"] => Route::Operations,
             ["v2", "operations", id] => Route::Operation((*id).to_owned()),
@@ -224,8 +232,11 @@ impl Route {
             | Route::SetAside(_)
             | Route::NetworkPoll
             | Route::AcmeRetry
+            | Route::VerifyBackup(_)
+            | Route::SaveState
             | Route::Attach => "POST",
-            Route::Network | Route::Acme => "GET, HEAD, PUT, DELETE",
+            Route::Network | Route::Acme | Route::BackupPlace => "GET, HEAD, PUT, DELETE",
+            Route::Recovery => "PUT, POST",
             Route::BalancerHosts => "PUT",
             Route::BalancerHost(_) | Route::NetworkHost(_) => "DELETE",
             Route::AppTask(..) | Route::Delay(_) | Route::Volume(_) | Route::Backup(_) => "DELETE",

@@ -11,13 +11,17 @@ use std::sync::Arc;
 use tepui_api::schedulers::Report;
 use tepui_core::access::Action;
 use tepui_formats::marathon::read::Problems;
-use tepui_services::{BackupRequest, PathId, Request};
+use tepui_services::{Backup, BackupRequest, PathId, Request};
 
 pub async fn list(call: &Call) -> Answer {
     let all = call.read(|all, _| (all.backups(), all.backup_statuses()));
     let (mut backups, mut statuses) = all.await?;
-    backups.retain(|view| sees(&call.caller, &view.backup.app));
-    statuses.retain(|status| sees(&call.caller, &status.app));
+    let names = Vec::from_iter(call.query.all("name"));
+    let is_wanted = |owner: &PathId| {
+        sees(&call.caller, owner) && (names.is_empty() || names.contains(&&*owner.shown()))
+    };
+    backups.retain(|view| is_wanted(&view.backup.app));
+    statuses.retain(|status| is_wanted(&status.app));
     aside((backups.len() + statuses.len()) * 400, move || {
         json(write::object(|json| {
             // A client of release 0.3.0 would take a named volume's backups for an app's.
@@ -63,7 +67,8 @@ pub async fn make(call: &Call) -> Answer {
     Ok((StatusCode::ACCEPTED, json(b"{}".to_vec())).into_response())
 }
 
-pub async fn wipe(call: &Call, id: &str) -> Answer {
+/// Finds a backup whose data the caller may manage.
+async fn find(call: &Call, id: &str) -> Result<Arc<Backup>, Error> {
     call.refuse_dry_run()?;
     let wanted = id.to_owned();
     let found = call.read(move |all, _| all.backup(&wanted).cloned());
@@ -74,6 +79,18 @@ pub async fn wipe(call: &Call, id: &str) -> Answer {
     call.require(Action::ManageData, &backup.app)?;
     call.caller
         .specify(&format!("backup {id} of {}", backup.app.shown()));
+    Ok(backup)
+}
+
+pub async fn verify(call: &Call, id: &str) -> Answer {
+    let backup = find(call, id).await?;
+    let request = BackupRequest::Verify(Arc::clone(&backup.label.id));
+    call.ask(Request::Backups(request)).await?;
+    Ok((StatusCode::ACCEPTED, json(b"{}".to_vec())).into_response())
+}
+
+pub async fn wipe(call: &Call, id: &str) -> Answer {
+    let backup = find(call, id).await?;
     let request = BackupRequest::Wipe(Arc::clone(&backup.label.id));
     call.ask(Request::Backups(request)).await?;
     Ok(json(b"{}".to_vec()))

@@ -4,6 +4,7 @@
 
 mod acme;
 mod apps;
+mod backup_place;
 mod backups;
 mod balancers;
 mod call;
@@ -86,6 +87,7 @@ pub fn router(
         settings,
         started: Instant::now(),
     });
+    backup_place::advance_recoveries(&api.instance);
     api.settings.usage.start(&api.instance, api.volumes.clone());
     let on_leader = Router::new()
         .fallback(on_leader)
@@ -171,6 +173,13 @@ async fn on_leader(State(api): State<Arc<Api>>, head: Parts, body: Bytes) -> Ans
         ("GET", Route::Backups) => backups::list(call).await,
         ("POST", Route::Backups) => backups::make(call).await,
         ("DELETE", Route::Backup(id)) => backups::wipe(call, id).await,
+        ("POST", Route::VerifyBackup(id)) => backups::verify(call, id).await,
+        ("GET", Route::BackupPlace) => backup_place::show(call).await,
+        ("PUT", Route::BackupPlace) => backup_place::enable(call).await,
+        ("DELETE", Route::BackupPlace) => backup_place::disable(call).await,
+        ("POST", Route::SaveState) => backup_place::save(call).await,
+        ("PUT", Route::Recovery) => backup_place::begin_recovery(call).await,
+        ("POST", Route::Recovery) => backup_place::continue_recovery(call).await,
         ("GET", Route::Operations) => operations::list(call).await,
         ("POST", Route::Operations) => operations::start(call).await,
         ("GET", Route::Operation(id)) => operations::show(call, id).await,

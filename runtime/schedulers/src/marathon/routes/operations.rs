@@ -1,7 +1,7 @@
 //! `/v2/operations`: the procedures that move, restore, import and convert volumes.
 //! Marathon has no such path.
 
-mod agents;
+pub(super) mod agents;
 
 use super::call::{Answer, Call, existing, json};
 use super::rights::sees;
@@ -21,7 +21,7 @@ use tepui_core::wire;
 use tepui_http::excerpt;
 use tepui_services::{
     ConvertedVolume, Error as Rejected, PathId, ProcedureOrder, ProcedureRequest, RefusalReason,
-    Reply, Request, RestoreSource, Services, VolumeProcedure, VolumeWork,
+    Reply, Request, RestoreSource, Services, VolumePlan, VolumeProcedure, VolumeWork,
 };
 
 /// The default of `waitSeconds`.
@@ -96,10 +96,11 @@ impl Body {
             "restore" => &["/appId", "/agentId", "/replace", "/backupId", "/upload"],
             "import" => &["/appId", "/agentId", "/replace"],
             "convert" => &["/appId", "/to", "/withoutSize"],
+            "test-restore" => &["/appId"],
             _ => {
                 return Err(Error::invalid_at(
                     "/kind",
-                    "must be move, restore, import or convert",
+                    "must be move, restore, test-restore, import or convert",
                 ));
             }
         };
@@ -174,6 +175,9 @@ impl Body {
             return Ok(VolumeWork::Move { volume, to });
         }
         let owner = self.owner(call)?;
+        if self.kind == "test-restore" {
+            return Ok(VolumeWork::Test(owner));
+        }
         if self.kind == "convert" {
             call.require_named_volumes()?;
             return Ok(VolumeWork::Convert {
@@ -265,9 +269,35 @@ pub async fn start(call: &Call) -> Answer {
         submit(call, order).await?
     };
     if let Reply::Plan(plan) = reply {
+        let plan = with_changed_secrets(call, plan).await?;
         return Ok(json(write::operation::plan(&plan)));
     }
     Ok((StatusCode::CREATED, show(call, id.as_str()).await?).into_response())
+}
+
+async fn with_changed_secrets(
+    call: &Call,
+    mut plan: Arc<VolumePlan>,
+) -> Result<Arc<VolumePlan>, Error> {
+    if plan.backup.is_none() {
+        return Ok(plan);
+    }
+    let master = call.api.instance.status().master.unwrap_or_default();
+    let listed = crate::secrets::list(&master, None).await.map_err(|why| {
+        let message = format!("The secrets cannot be listed: {why}. Try again.");
+        Error::new(StatusCode::SERVICE_UNAVAILABLE, message)
+    })?;
+    let set_at = listed
+        .secrets
+        .into_iter()
+        .map(|one| (one.name, one.changed))
+        .collect();
+    call.read(move |all, _| {
+        let warning = all.warning_about_secrets(&plan, &set_at);
+        Arc::make_mut(&mut plan).warnings.extend(warning);
+        plan
+    })
+    .await
 }
 
 /// Completes the order with what the masters report about agents, and passes it to the scheduler.

@@ -20,7 +20,7 @@ use tepui_services::{Affected, Change, Group, PathId, Selection};
 use tepui_workload::TaskSpec;
 
 /// One example path for each [`Route`], for the server's list of routes.
-pub const PATHS: [&str; 56] = [
+pub const PATHS: [&str; 60] = [
     "/v2/apps",
     "/v2/apps/{id}",
     "/v2/apps/{id}/*",
@@ -49,6 +49,10 @@ pub const PATHS: [&str; 56] = [
     "/v2/usage/{id}",
     "/v2/backups",
     "/v2/backups/{id}",
+    "/v2/backups/{id}/verify",
+    "/v2/backup-place",
+    "/v2/backup-place/save",
+    "/v2/backup-place/recovery",
     "/v2/operations",
     "/v2/operations/{id}",
     "/v2/operations/{id}/cancel",
@@ -88,6 +92,8 @@ pub fn need(head: &Parts) -> Option<Need> {
         Route::Metrics | Route::Prometheus if reads => Need::Whole(Action::GetEndpoints),
         Route::Leader | Route::Info | Route::Plugins if reads => Need::Partly(Action::ViewCluster),
         Route::Network | Route::Domains | Route::Acme if reads => Need::Partly(Action::ViewApps),
+        // The response names apps of all teams.
+        Route::BackupPlace if reads => Need::Whole(Action::ViewApps),
         // An agent has no permissions. The handler requires the certificate of a host.
         Route::NetworkPoll => Need::Named,
         // These routes are only for administrators, apart from the reads allowed above. A callback
@@ -107,6 +113,9 @@ pub fn need(head: &Parts) -> Option<Need> {
         | Route::NetworkHost(_)
         | Route::Domains
         | Route::Acme
+        | Route::BackupPlace
+        | Route::SaveState
+        | Route::Recovery
         | Route::AcmeRetry => return None,
         // The response has the history of all apps.
         Route::UsageHistory => Need::Whole(Action::ViewApps),
@@ -120,7 +129,7 @@ pub fn need(head: &Parts) -> Option<Need> {
         Route::Backups | Route::Backup(_) if reads => Need::Partly(Action::ViewApps),
         // A requested backup replaces no other, so the permission to deploy the app suffices.
         Route::Backups => Need::Partly(Action::UpdateApps),
-        Route::Backup(_) => Need::Partly(Action::ManageData),
+        Route::Backup(_) | Route::VerifyBackup(_) => Need::Partly(Action::ManageData),
         Route::Operations | Route::Operation(_) | Route::OperationControl(..) => match reads {
             true => Need::Partly(Action::ViewApps),
             false => Need::Partly(Action::ManageData),

@@ -2,7 +2,10 @@
 
 use super::volume::{app_id, name};
 use tepui_api::schedulers::storage;
-use tepui_services::{Availability, Backup, BackupOrigin, BackupStatus, BackupView};
+use tepui_services::{
+    Availability, Backup, BackupOrigin, BackupStatus, BackupView, PathId, PlaceView, RecoveryView,
+    Repository,
+};
 
 pub fn backup(backup: &Backup) -> storage::Backup {
     let origin = match backup.origin {
@@ -10,18 +13,20 @@ pub fn backup(backup: &Backup) -> storage::Backup {
         BackupOrigin::Manual => "manual",
         BackupOrigin::Found => "found",
     };
+    let host = backup.repository.is_none().then_some(&backup.agent);
     storage::Backup {
         id: backup.label.id.to_string(),
         app_id: app_id(&backup.app),
         volume: name(&backup.app),
         volume_id: backup.label.volume.to_string(),
-        agent_id: backup.agent.id.to_string(),
-        host: backup.agent.hostname.clone(),
-        agent_port: backup.agent.port,
+        agent_id: host.map(|agent| agent.id.to_string()).unwrap_or_default(),
+        host: host.map(|agent| agent.hostname.clone()).unwrap_or_default(),
+        agent_port: host.map_or(0, |agent| agent.port),
+        repository: backup.repository.as_ref().map(Repository::name),
         taken_at: backup.label.taken_at.into(),
         bytes: backup.bytes,
         origin: origin.into(),
-        state: String::new(),
+        ..storage::Backup::default()
     }
 }
 
@@ -32,9 +37,13 @@ pub fn view(view: &BackupView) -> storage::Backup {
         Availability::Available => "available",
         Availability::Unreachable => "unreachable",
         Availability::Missing => "missing",
+        Availability::Damaged => "damaged",
     };
     storage::Backup {
         state: state.into(),
+        verified_at: view.verified_at.map(Into::into),
+        verifying: view.is_verifying,
+        problem: view.problem.clone(),
         ..backup(&view.backup)
     }
 }
@@ -47,5 +56,27 @@ pub fn status(status: &BackupStatus) -> storage::BackupStatus {
         newest_backup: status.newest.as_deref().map(String::from),
         requested: status.is_requested,
         failure: status.failure.clone(),
+        activity: status.activity.clone(),
+        warning: status.warning.clone(),
+        tested: status.is_tested,
+        test_passed_at: status.test_passed_at.map(Into::into),
+    }
+}
+
+pub fn place(place: PlaceView, recovery: Option<RecoveryView>) -> storage::BackupPlace {
+    let missing_hosts = recovery.as_ref().map_or(0, |one| one.missing_hosts);
+    let pending = recovery.into_iter().flat_map(|recovery| recovery.pending);
+    let pending = pending.map(|one| storage::PendingRestore {
+        name: one.owner.shown(),
+        failure: one.failure,
+    });
+    storage::BackupPlace {
+        url: Some(place.url.to_string()),
+        state_saved_at: place.state_saved_at.map(Into::into),
+        saving: place.is_saving,
+        failure: place.failure.map(|failure| failure.why),
+        unscheduled: place.unscheduled.iter().map(PathId::shown).collect(),
+        missing_hosts,
+        restoring: pending.collect(),
     }
 }

@@ -109,6 +109,10 @@ fn warning(json: &mut Object<'_>, warning: &PlanWarning) {
             json.put("kind", "earlier-data");
             return json.object("backup", |json| backup::backup(earlier).write(json));
         }
+        PlanWarning::ChangedSecrets(names) => {
+            json.put("kind", "changed-secrets");
+            return json.put("secrets", names);
+        }
         PlanWarning::SeveralLost(count) => {
             json.put("kind", "several-lost");
             return json.put("count", count);

@@ -1,5 +1,6 @@
 //! The web UI's pages for the list of apps, for the details of one app, and for deployments.
 
+use super::backups::{self, BackupList};
 use super::volumes::{self, NamedRow};
 use super::{Links, bounded, sentence, when};
 use crate::graphs::{Graphs, Period};
@@ -13,6 +14,7 @@ use tepui_api::model::{Task, TaskState};
 use tepui_api::rights::{Object, Verb};
 use tepui_api::routes::apps;
 use tepui_api::schedulers::named_volumes;
+use tepui_api::schedulers::storage::Backup;
 use tepui_api::schedulers::volumes::{Removal, Volumes};
 use tepui_api::schedulers::{self, Api, App, AppDetail, Deployment, Rows, StepApp, Wanted};
 use tepui_api::schedulers::{Connection, FailedDeployment, Failure, Instance, short_version};
@@ -49,6 +51,7 @@ struct Page<'a> {
     may_change: bool,
     operations: Vec<OperationRow>,
     named: Vec<NamedRow<'a>>,
+    backups: Vec<BackupList>,
     /// `None` if the scheduler reports no usage.
     graphs: Option<Graphs<'a>>,
     /// The id of the task whose graphs the user has chosen. Empty for the whole app.
@@ -174,7 +177,9 @@ impl Page<'_> {
             .flat_map(|last| &last.reason);
         let mut reasons =
             failed_deployment.chain(progress.autoscale.iter().flat_map(|load| &load.why));
-        if reasons.any(|reason| why.ends_with(reason.as_str())) {
+        let mut of_backups = self.backups.iter().filter_map(|list| list.problem.as_ref());
+        let is_why = |reason: &String| why.ends_with(reason.as_str());
+        if reasons.any(is_why) || of_backups.any(is_why) {
             return true;
         }
         let mut apps = self
@@ -203,6 +208,15 @@ impl Page<'_> {
         let framework_id = &self.view.scheduler.framework_id;
         let name = self.frame.host_of_task(framework_id, task_id, reported);
         name.to_string()
+    }
+
+    /// The name of the agent that stores a backup.
+    fn agent_of(&self, backup: &Backup) -> String {
+        let cluster = self.links.context.cluster;
+        match cluster.agent(&backup.agent_id) {
+            Some(agent) => cluster.name(&agent.id).to_string(),
+            None => backup.place(),
+        }
     }
 
     fn host_of(&self, instance: &Instance) -> String {
@@ -363,6 +377,7 @@ pub fn one(context: &Context<'_>) -> Result<Response, Stop> {
     };
     apps::complete(to, &mut view)?;
     let of_volumes = volumes::read_usage(to, &view.named_volumes, period)?;
+    let backups = backups::read(to, &view)?;
     let links = Links::new(context, &view.scheduler);
     let id = view.app.id.as_str();
     let object = Object::App(view.app.id.clone());
@@ -394,6 +409,7 @@ pub fn one(context: &Context<'_>) -> Result<Response, Stop> {
         view: &view,
         buttons,
         operations,
+        backups,
         named: volumes::rows(&view.named_volumes, &of_volumes, period),
         may_change: context.may(Verb::UpdateApps, &object),
     })

@@ -1,6 +1,7 @@
 //! The pages of apps and jobs.
 
 pub mod apps;
+mod backups;
 pub mod change;
 pub mod define;
 pub mod jobs;

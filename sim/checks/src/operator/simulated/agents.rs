@@ -79,6 +79,7 @@ impl SimulatedOperator {
                         driver.calls.push((end, *call));
                     }
                     JobEffect::Abort(id) => driver.calls.retain(|(_, call)| call.id != id),
+                    JobEffect::SaveState { .. } => unreachable!("this operator names no place"),
                     // Sometimes the work is done, and its result is lost.
                     JobEffect::Report(_) if self.rng.chance(1, 6) => {}
                     JobEffect::Report(request) => {
@@ -146,6 +147,12 @@ impl SimulatedOperator {
                 self.find_backup(&call.agent, id)?;
                 Ok(ticket())
             }
+            AgentRequest::VerifyBackup(id) => {
+                self.find_backup(&call.agent, id)?;
+                Ok(AgentResponse::Stored(4096))
+            }
+            AgentRequest::CheckData(..) => unreachable!("this operator tests no restore"),
+            AgentRequest::InPlace(..) => unreachable!("this operator names no place"),
             AgentRequest::Inspect(volumes) => {
                 self.find(cx, volumes)?;
                 let is_filled = self.copies.is_filled(&volumes.key);

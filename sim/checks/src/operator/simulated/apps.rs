@@ -85,13 +85,13 @@ fn backup_policy(build_number: u64) -> BackupPolicy {
     // With a short period, backups expire. With a long one, the next period cannot hide that a
     // failed or lost backup is not repeated.
     let seconds = [4, 8, 30, 600][(build_number % 4) as usize];
-    let every = Duration::from_secs(seconds);
     BackupPolicy {
-        every,
+        every: Duration::from_secs(seconds),
         at: Duration::from_secs(build_number % 5),
         keep: BACKUPS_KEPT + [0, 0, 1][(build_number % 3) as usize],
         command: (build_number % 7 < 3).then(|| "dump".into()),
         timeout: Duration::from_secs(5),
+        ..BackupPolicy::every(Duration::ZERO)
     }
 }
 

@@ -23,6 +23,7 @@ use tepui_workload::Agent;
 const DISK: Disk = Disk {
     total_bytes: 2 << 30,
     available_bytes: 1 << 30,
+    promised_bytes: 0,
 };
 
 const TROUBLE_LASTS_MAX: Duration = Duration::from_secs(70);
@@ -146,10 +147,11 @@ pub(super) fn check_permission(leader: &Services, build: &Build) -> Verdict {
     let old = leader
         .app(&new.id)
         .map(|view| Arc::clone(&view.definition.app));
-    let is_risky = match (
-        old.as_ref().and_then(|app| app.backup.as_ref()),
-        &new.backup,
-    ) {
+    // A user who may remove a schedule may put it back.
+    let mut versions = leader.app_versions(&new.id).unwrap_or_default().into_iter();
+    let last =
+        versions.find_map(|version| leader.app_at(&new.id, version).ok()?.app.backup.clone());
+    let is_risky = match (last, &new.backup) {
         (_, None) => false,
         (None, Some(_)) => true,
         (Some(old), Some(new)) => {

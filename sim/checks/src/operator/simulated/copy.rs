@@ -199,6 +199,8 @@ impl SimulatedOperator {
             }
             TransferStep::CopyBackup(backup) => self.find_backup(&backup.agent, &backup.label.id),
             TransferStep::Check(_)
+            | TransferStep::LoadBackup(..)
+            | TransferStep::CheckData(_)
             | TransferStep::ConfirmUpload
             | TransferStep::Exchange(_)
             | TransferStep::ExchangeBack(_) => {

@@ -327,7 +327,8 @@ impl SimulatedOperator {
             let agent = &view.backup.agent;
             let is_readable = self.is_readable(cx, &id);
             let is_wrong = match view.availability {
-                Availability::Unknown => true,
+                // No simulated disk damages a file.
+                Availability::Unknown | Availability::Damaged => true,
                 Availability::Available => !is_readable,
                 Availability::Unreachable | Availability::Missing => {
                     is_readable && self.deadlines.serves(&agent.hostname, &agent.id)

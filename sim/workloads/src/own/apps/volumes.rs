@@ -146,6 +146,9 @@ impl AgentIo for Hosts<'_, '_> {
                 Ok(AgentResponse::Done)
             }
             AgentRequest::ListBackups
+            | AgentRequest::VerifyBackup(_)
+            | AgentRequest::InPlace(..)
+            | AgentRequest::CheckData(..)
             | AgentRequest::DeleteBackup(_)
             | AgentRequest::ExportBackup(_)
             | AgentRequest::StoreBackup { .. }

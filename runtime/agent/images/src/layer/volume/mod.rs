@@ -36,7 +36,8 @@ const DEPTH_MAX: usize = 256;
 
 /// Whether an extended attribute is included in the archive. The excluded ones are host-specific,
 /// or grant privileges.
-fn is_copied(attribute: &[u8]) -> bool {
+#[must_use]
+pub fn is_copied(attribute: &[u8]) -> bool {
     attribute.starts_with(b"user.") || attribute.starts_with(b"system.posix_acl_")
 }
 

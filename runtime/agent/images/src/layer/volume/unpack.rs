@@ -62,7 +62,9 @@ pub enum Limit {
 }
 
 impl Target {
-    fn accepts(&self, name: &[u8]) -> bool {
+    /// Whether a saved volume with this name belongs into this target.
+    #[must_use]
+    pub fn accepts(&self, name: &[u8]) -> bool {
         match self.alias {
             Alias::Any => true,
             Alias::Only(alias) if alias.as_bytes() == name => true,

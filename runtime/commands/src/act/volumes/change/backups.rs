@@ -23,11 +23,14 @@ impl Changer<'_, '_, '_> {
         let mut waiter = Waiter::new(timeout);
         let after = waiter.until(self.session, &mut self.service, |session, service| {
             let all = Backups::read(session, service)?.of_kind(is_named);
-            let is_running = (all.volumes.iter()).any(|one| one.app_id == app && one.requested);
-            Ok(match is_running {
-                true => Continue("the backup runs, or waits for another on its agent".into()),
-                false => Break(all),
-            })
+            let mut own = all.volumes.iter().filter(|one| one.app_id == app);
+            Ok(
+                match own.find(|one| one.requested).map(|one| &one.activity) {
+                    Some(Some(activity)) => Continue(format!("the backup {activity}")),
+                    Some(None) => Continue("the backup is about to start".into()),
+                    None => Break(all),
+                },
+            )
         });
         let after = after.map_err(|why| advised(&why, "The scheduler continues with it"))?;
         let is_new = |one: &&Backup| {

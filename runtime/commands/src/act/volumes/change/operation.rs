@@ -459,7 +459,9 @@ impl Changer<'_, '_, '_> {
     ) -> Result<(), Failure> {
         // The other volumes of a set are filled from their backups first.
         follower.until(self.session, &|row| {
-            !row.is_in(Phase::Preparing) && !row.is_in(Phase::Copying)
+            ![Phase::Preparing, Phase::Copying, Phase::Loading]
+                .into_iter()
+                .any(|phase| row.is_in(phase))
         })?;
         let target = self.details(id).and_then(|details| {
             let ended = || failed("the operation no longer waits for the upload");

@@ -97,6 +97,8 @@ struct Schedule {
 pub(super) struct BackupRules {
     is_reconciled: bool,
     copies: BTreeMap<Arc<str>, Arc<BackupCopy>>,
+    /// When each of these has started.
+    started: BTreeMap<Arc<str>, Time>,
     deletions: BTreeSet<Arc<str>>,
     /// The listings in progress that no change on their agent has overtaken, with their serials.
     listings: BTreeMap<AgentId, (u64, Arc<Agent>)>,
@@ -171,6 +173,10 @@ impl BackupRules {
                     return Err((DELETED, format!("the wipe of {id} is not final")));
                 }
             }
+            (
+                BackupRequest::Verify(_) | BackupRequest::Verified { .. } | BackupRequest::Place(_),
+                _,
+            ) => {}
             (BackupRequest::Poll, _) => unreachable!("{reply:?} does not answer a poll"),
         }
         Ok(())
@@ -258,8 +264,20 @@ impl BackupRules {
         };
         // A scheduled attempt may have read the volume before the request.
         let stays_requested = before.is_requested(key) && !copy.is_manual;
+        // If a host has failed to store a requested backup, another one may get it.
+        let may_continue = copy.is_manual && matches!(result, Err(CopyFailure::Target(_)));
+        let is_final = (self.targets.values())
+            .all(|one| one.id == copy.target.id || one.hostname == copy.source.hostname);
+        if may_continue
+            && !is_final
+            && before.failure(key).is_none()
+            && before.is_requested(key)
+            && !after.is_requested(key)
+        {
+            return Err((SCHEDULED, format!("no other host is tried after {copy:?}")));
+        }
         if origin != expected
-            || after.is_requested(key) != stays_requested
+            || (after.is_requested(key) != stays_requested && !may_continue)
             || (result.is_ok() && after.failure(key).is_some())
         {
             let status = after.status(key);

@@ -14,6 +14,8 @@ use tepui_services::{
 use tepui_workload::Agent;
 
 const RETRY_FIRST: Duration = Duration::from_secs(5);
+/// How long an attempt with a command keeps the other volumes of its agent waiting.
+const COMMAND_OCCUPIES: Duration = Duration::from_secs(10);
 const FAILURES_FOR_WARNING: u32 = 3;
 /// A warning may wait this long for a backup to complete, or for a host to offer its disk.
 const WARNING_DELAY: Duration = Duration::from_secs(10);
@@ -84,6 +86,7 @@ impl BackupRules {
     ) -> Verdict {
         let volumes = &before.volumes;
         self.follow_schedules(volumes, now.wall, before);
+        self.check_stopped(jobs, volumes, after)?;
         self.listings.clear();
         for job in jobs {
             match job {
@@ -94,7 +97,8 @@ impl BackupRules {
                     (self.listings).insert(agent.id.clone(), (*serial, Arc::clone(agent)));
                 }
                 BackupJob::Copy(copy) if !self.copies.contains_key(&copy.label.id) => {
-                    self.check_copy(copy, now.wall, before)?;
+                    self.check_copy(copy, now, before)?;
+                    self.started.insert(Arc::clone(&copy.label.id), now.mono);
                     (self.copies).insert(Arc::clone(&copy.label.id), Arc::clone(copy));
                 }
                 BackupJob::Delete(backup) if !self.deletions.contains(&backup.label.id) => {
@@ -106,7 +110,10 @@ impl BackupRules {
                     }
                     self.deletions.insert(Arc::clone(&backup.label.id));
                 }
-                BackupJob::Copy(_) | BackupJob::Delete(_) => {}
+                BackupJob::Copy(_)
+                | BackupJob::Delete(_)
+                | BackupJob::Verify { .. }
+                | BackupJob::Place(_) => {}
             }
         }
         check_expired(volumes, now.wall, before, after)?;
@@ -116,6 +123,28 @@ impl BackupRules {
         }
         self.follow_schedules(volumes, now.wall, after);
         self.check_warnings(leader, volumes, now, after)
+    }
+
+    /// Checks that exactly the attempts end whose command the definition no longer has.
+    fn check_stopped(&mut self, jobs: &[BackupJob], volumes: &[Volume], after: &Lists) -> Verdict {
+        for copy in Vec::from_iter(self.copies.values().cloned()) {
+            let is_stopped = !jobs.contains(&BackupJob::Copy(Arc::clone(&copy)));
+            let volume = volumes.iter().find(|one| one.view.key == copy.label.volume);
+            let current = volume.and_then(|one| one.policy.as_ref()?.command.as_ref());
+            let is_outdated = (copy.command.as_ref()).is_some_and(|one| Some(&one.text) != current);
+            // The app of a volume that was replaced meanwhile may still have the command.
+            let is_open = volume.is_none() && copy.command.is_some();
+            if is_stopped != is_outdated && !is_open {
+                return Err((SCHEDULED, format!("{copy:?} is stopped: {is_stopped}")));
+            }
+            if is_stopped {
+                self.copies.remove(&copy.label.id);
+                self.on_store_changed(&copy.target.id, after);
+            }
+        }
+        let copies = &self.copies;
+        self.started.retain(|id, _| copies.contains_key(id));
+        Ok(())
     }
 
     fn follow_schedules(&mut self, volumes: &[Volume], now: Wall, lists: &Lists) {
@@ -169,9 +198,12 @@ impl BackupRules {
         }
     }
 
-    fn is_busy(&self, view: &VolumeView) -> bool {
-        let mut copies = self.copies.values();
-        copies.any(|one| one.source.id == view.agent_id || one.label.volume == view.key)
+    fn is_busy(&self, view: &VolumeView, now: Now) -> bool {
+        self.copies.values().any(|one| {
+            let is_recent = now.mono < self.started[&one.label.id] + COMMAND_OCCUPIES;
+            let occupies = one.source.id == view.agent_id && (one.command.is_none() || is_recent);
+            occupies || one.label.volume == view.key
+        })
     }
 
     fn targets_for(&self, source: &str) -> impl Iterator<Item = &Agent> {
@@ -179,7 +211,7 @@ impl BackupRules {
         all.filter(move |agent| agent.hostname != source)
     }
 
-    fn check_copy(&self, copy: &BackupCopy, now: Wall, lists: &Lists) -> Verdict {
+    fn check_copy(&self, copy: &BackupCopy, now: Now, lists: &Lists) -> Verdict {
         let key = &copy.label.volume;
         let Some(volume) = lists.volumes.iter().find(|one| one.view.key == *key) else {
             return Err((SCHEDULED, format!("{key} is backed up, but not attached")));
@@ -201,11 +233,11 @@ impl BackupRules {
             .map(|one| &one.id);
         let suits_task = copy.command.as_ref().map(|one| &one.task_id) == runner
             && copy.is_live == volume.task.is_some();
-        let flaw = if self.attempt_rule(volume, now, lists) == Rule::Forbidden {
+        let flaw = if self.attempt_rule(volume, now.wall, lists) == Rule::Forbidden {
             "is not due"
         } else if copy.is_manual != lists.is_requested(key) {
             "has the wrong origin"
-        } else if self.is_busy(&volume.view) {
+        } else if self.is_busy(&volume.view, now) {
             "is the second one from its agent"
         } else if !suits_task && !volume.is_named {
             "does not suit the volume's task"
@@ -225,7 +257,7 @@ impl BackupRules {
         let is_stalled = self.is_reconciled
             && !(volume.is_named || volume.is_orphan || volume.is_held)
             && self.attempt_rule(volume, now.wall, lists) == Rule::Required
-            && !self.is_busy(view);
+            && !self.is_busy(view, now);
         if let Some(schedule) = self.schedules.get_mut(&view.key) {
             let since = schedule.stalled_since.unwrap_or(now.mono);
             schedule.stalled_since = is_stalled.then_some(since);

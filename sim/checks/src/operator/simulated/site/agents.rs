@@ -74,6 +74,9 @@ fn describe(call: &AgentCall, result: &CallResult) -> String {
         AgentRequest::ListBackups => String::from("lists backups"),
         AgentRequest::DeleteBackup(id) => format!("deletes the backup {id}"),
         AgentRequest::ExportBackup(id) => format!("exports the backup {id}"),
+        AgentRequest::VerifyBackup(id) => format!("reads the backup {id}"),
+        AgentRequest::CheckData(volumes, _) => format!("checks {}", volumes.key),
+        AgentRequest::InPlace(repository, _) => format!("works on {}", repository.name()),
         AgentRequest::ExportVolumes { volumes, .. } => format!("exports {}", volumes.key),
         AgentRequest::StoreBackup { label, .. } => {
             format!("stores the backup {} of {}", label.id, label.volume)
@@ -166,6 +169,7 @@ impl SiteOperator {
                         self.agents.calls.remove(&(term, id));
                     }
                 }
+                JobEffect::SaveState { .. } => unreachable!("this operator names no place"),
                 // Sometimes the work is done, and its result is lost.
                 JobEffect::Report(_) if self.rng.chance(1, 10) => {}
                 JobEffect::Report(request) => {
@@ -326,6 +330,12 @@ impl SiteOperator {
                 }
                 Ok(AgentResponse::Done)
             }
+            AgentRequest::VerifyBackup(id) => match self.agents.files.get(id) {
+                Some(file) if file.host == *host => Ok(AgentResponse::Stored(file.stored.bytes)),
+                _ => Err(failure(AgentErrorKind::Other, "it has no such backup")),
+            },
+            AgentRequest::CheckData(..) => unreachable!("this operator tests no restore"),
+            AgentRequest::InPlace(..) => unreachable!("this operator names no place"),
             AgentRequest::ExportBackup(id) => {
                 let file = self.agents.files.get(id).filter(|one| one.host == *host);
                 let Some(rows) = file.map(|file| file.rows.clone()) else {

@@ -62,7 +62,7 @@ const fn probes_of(phase: Phase, is_about_hosts: bool) -> [&'static str; 7] {
         Phase::Undoing if is_about_hosts => probes!("hosts-undoing"),
         Phase::Preparing => probes!("volumes-preparing"),
         Phase::Stopping => probes!("volumes-stopping"),
-        Phase::Copying => probes!("volumes-copying"),
+        Phase::Copying | Phase::Loading | Phase::Checking => probes!("volumes-copying"),
         Phase::Uploading => probes!("volumes-uploading"),
         Phase::Starting => probes!("volumes-starting"),
         Phase::Undoing => probes!("volumes-undoing"),

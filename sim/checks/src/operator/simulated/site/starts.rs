@@ -86,6 +86,7 @@ impl Case<'_> {
                 agents.find(|id| self.presence(id) != Presence::Absent)
             }
             VolumeWork::Restore { from, .. } if !from.is_uploaded() => None,
+            VolumeWork::Test(_) => unreachable!("this operator tests no restore"),
             VolumeWork::Restore { .. } | VolumeWork::Convert { .. } => {
                 Some(&self.own_home()?.agent_id)
             }
@@ -230,7 +231,7 @@ impl Case<'_> {
     fn is_unreadable(&self, view: &BackupView) -> bool {
         match view.availability {
             Availability::Available => false,
-            Availability::Missing | Availability::Unreachable => true,
+            Availability::Missing | Availability::Unreachable | Availability::Damaged => true,
             Availability::Unknown => {
                 self.presence(view.backup.agent.id.as_str()) == Presence::Absent
             }

@@ -1,0 +1,3 @@
+# shellcheck shell=sh
+# Packages: sqlite3
+mkdir -p /data
