@@ -68,6 +68,10 @@ pub struct Config {
     /// How much space the named volumes of groups may have.
     #[serde(default)]
     pub volume_limits: VolumeLimits,
+    /// Whether this is a trial cluster, whose original may still run. The scheduler then only reads
+    /// backups, orders no certificates, and has no callbacks.
+    #[serde(default)]
+    pub is_trial: bool,
 }
 
 /// Limits on the total size of a group's named volumes, in MiB.
@@ -139,6 +143,7 @@ impl Default for Config {
             defaults: Defaults::default(),
             publishable_ports: None,
             volume_limits: VolumeLimits::default(),
+            is_trial: false,
         }
     }
 }

@@ -68,6 +68,7 @@ pub use config::{Config, Reclaim, VolumeLimits};
 pub use definition::*;
 pub use routing::{InvalidPortList, PortList};
 pub use scheduler::Services;
+pub use service::SCRATCH_MARK;
 
 use tepui_core::wire::DecodeError;
 

@@ -97,6 +97,9 @@ async fn with_restic<T: Send + 'static>(
     access: Access,
     work: Work<T>,
 ) -> Result<Result<T, Error>, Response> {
+    if tepui_http::secure::is_trial() {
+        return Err(refused("a trial cluster only reads backups"));
+    }
     let permit = RUNNING.acquire().await.map_err(|_| ending())?;
     let work_dir = master.about.flags.get("work_dir").ok_or_else(ending)?;
     let scratch = PathBuf::from(work_dir).join("restic");

@@ -204,12 +204,13 @@ impl<'a> Restic<'a> {
     /// # Errors
     /// If restic fails. A snapshot may exist all the same.
     pub fn back_up(&self, source: &Source<'_>) -> Result<(String, u64), Error> {
-        std::fs::create_dir_all(self.scratch).map_err(Error::other)?;
-        let scratch = std::path::absolute(self.scratch).map_err(Error::other)?;
-        let mut list = tempfile::NamedTempFile::new_in(scratch).map_err(Error::other)?;
+        let local = |error| Error::in_scratch(self.scratch, &error);
+        std::fs::create_dir_all(self.scratch).map_err(local)?;
+        let scratch = std::path::absolute(self.scratch).map_err(local)?;
+        let mut list = tempfile::NamedTempFile::new_in(scratch).map_err(local)?;
         for path in source.paths {
             let entry = [path.as_os_str().as_bytes(), b"\0"].concat();
-            list.write_all(&entry).map_err(Error::other)?;
+            list.write_all(&entry).map_err(local)?;
         }
         let tags = source
             .tags

@@ -2,10 +2,14 @@
 //! exit code for the storage's errors in any version. So its messages decide.
 
 use serde::{Deserialize, Serialize};
-use std::fmt;
+use std::path::Path;
+use std::{fmt, io};
 
 /// The maximum length of restic's own words in a message.
 const DETAIL_CHARS_MAX: usize = 260;
+
+/// Replaces the system's words in a message about a file of this host.
+pub(crate) const NO_LOCAL_SPACE: &str = "no local space";
 
 /// Why restic has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +30,8 @@ pub enum Cause {
     Denied,
     /// The storage has no space.
     Full,
+    /// The disk of this host has no space.
+    HostFull,
     /// The storage does not respond.
     Unreachable,
     /// Stored data is missing or was modified.
@@ -54,11 +60,11 @@ impl fmt::Display for Error {
             ),
             Cause::NoRepository => (
                 "the place has no such repository",
-                "Check its address, and that a directory is mounted on each host",
+                "Check its address. If it is a directory, mount it on each host",
             ),
             Cause::WrongKey => (
                 "the recovery key does not open the repository",
-                "Use the key that was saved for this place, or choose an empty place",
+                "Use the key that was saved for this place. A further cluster needs its own place",
             ),
             Cause::Locked => (
                 "the repository is locked",
@@ -67,7 +73,7 @@ impl fmt::Display for Error {
             ),
             Cause::Credentials => (
                 "the storage refuses the credentials",
-                "If they have expired or changed, run `tepui backups enable` with new ones",
+                "Check the access key or SSH key. `tepui backups enable` gives a cluster a new one",
             ),
             Cause::Untrusted => (
                 "the storage's server is not trusted",
@@ -81,9 +87,10 @@ impl fmt::Display for Error {
                 "the place is full",
                 "Enlarge it, or free space with `tepui volumes wipe-backup`",
             ),
+            Cause::HostFull => ("this host's disk is full", "Free space on this host"),
             Cause::Unreachable => (
                 "the storage does not respond",
-                "Check its server, and the network from each host",
+                "Check its server and its free space, and the network from each host",
             ),
             Cause::Damaged => {
                 return write!(f, "restic cannot read the stored data ({})", self.detail);
@@ -96,6 +103,7 @@ impl fmt::Display for Error {
 
 /// The words that show a cause, in lower case. The first cause that matches counts.
 const SIGNS: &[(Cause, &[&str])] = &[
+    (Cause::HostFull, &[NO_LOCAL_SPACE]),
     (Cause::WrongKey, &["wrong password or no key found"]),
     (Cause::Locked, &["repository is already locked"]),
     (Cause::Untrusted, &["x509:", "host key verification failed"]),
@@ -213,6 +221,15 @@ impl Error {
             cause: Cause::Other,
             detail: why.to_string(),
         }
+    }
+
+    /// A failure to write a file in the directory `scratch`.
+    pub(crate) fn in_scratch(scratch: &Path, error: &io::Error) -> Error {
+        let cause = match error.kind() {
+            io::ErrorKind::StorageFull => Cause::HostFull,
+            _ => Cause::Other,
+        };
+        Error::new(cause, &format!("cannot use {}: {error}", scratch.display()))
     }
 
     /// The failure of a run that has ended with `status`, and has printed these `lines`.

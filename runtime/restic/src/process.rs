@@ -1,7 +1,7 @@
 //! One run of restic. It is stopped if it stalls, keeps repeating a request, uses too much memory,
 //! or is no longer wanted.
 
-use crate::error::{Cause, Error};
+use crate::error::{Cause, Error, NO_LOCAL_SPACE};
 use crate::place::{Access, Location};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group, setpriority_process};
 use serde_json::Value;
@@ -198,7 +198,8 @@ fn connect(server: &str) -> Result<(), Error> {
 fn add_storage(command: &mut Command, access: &Access, temporary: &Path) -> Result<(), Error> {
     let given = &access.place.credentials;
     let file = |name, text: &Option<String>| {
-        private_file(temporary, name, text.as_deref().unwrap_or_default()).map_err(Error::other)
+        private_file(temporary, name, text.as_deref().unwrap_or_default())
+            .map_err(|error| Error::in_scratch(temporary, &error))
     };
     match access.place.location().map_err(Error::other)? {
         Location::Directory(_) => {}
@@ -303,6 +304,13 @@ impl Watchdog<'_> {
         let access = self.run.restic.access;
         let line = line.replace(&access.url(), "REPOSITORY");
         let line = line.replace(&format!("/{}/", access.repository), "/REPOSITORY/");
+        // A restore writes nothing to the place.
+        let is_local = line.contains(&*self.run.restic.scratch.to_string_lossy())
+            || self.run.arguments.starts_with(&["restore"]);
+        let line = match is_local {
+            true => line.replace("no space left on device", NO_LOCAL_SPACE),
+            false => line,
+        };
         if let Some((request, _)) = line.split_once(" returned error, retrying") {
             let cause = Cause::of(&line);
             if self.retried.len() >= 1000 {
@@ -430,10 +438,8 @@ impl Run<'_> {
     }
 
     pub fn finish(&self) -> Result<Finished, Error> {
-        let temporary = temporary_directory(self.restic.scratch).map_err(|error| {
-            let scratch = self.restic.scratch.display();
-            Error::other(format!("cannot use {scratch}: {error}"))
-        })?;
+        let temporary = temporary_directory(self.restic.scratch)
+            .map_err(|error| Error::in_scratch(self.restic.scratch, &error))?;
         let (running, events) = self.start(temporary.path())?;
         let pid = i32::try_from(running.pid).ok().and_then(Pid::from_raw);
         let pid = pid.expect("a child has a positive PID");

@@ -191,3 +191,15 @@ pub fn load(restic: &Restic<'_>, id: &str) -> Result<Contents, Error> {
         read().map_err(|error| Error::other(format!("the snapshot {id} is incomplete: {error}")))
     })
 }
+
+#[test]
+fn the_secret_of_release_0_4_is_read() {
+    let credentials = serde_json::json!({
+        "accessKeyId": "a", "secretAccessKey": "b", "sessionToken": "c", "region": "d",
+        "trustedRoots": "e", "sshKey": "f", "knownHosts": "g",
+    });
+    let place = serde_json::json!({ "url": "/backups", "credentials": credentials });
+    let secret = serde_json::json!({ "place": place, "recovery_key": "h", "claim": u64::MAX });
+    let stored: Stored = serde_json::from_value(secret.clone()).unwrap();
+    assert_eq!(serde_json::to_value(stored).unwrap(), secret);
+}

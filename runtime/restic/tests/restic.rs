@@ -215,6 +215,40 @@ fn the_lock_of_a_crash_is_removed_but_not_that_of_a_running_process() {
 }
 
 #[test]
+fn a_full_disk_of_this_host_is_told_from_a_full_place() {
+    let Some(mut bed) = Bed::new() else { return };
+    let program = std::mem::take(&mut bed.program);
+    bed.program = bed.path("small-disk").display().to_string();
+    let data = bed.path("place/apps/db/data").display().to_string();
+    Restic {
+        program: &program,
+        ..bed.restic()
+    }
+    .init()
+    .unwrap();
+    let unshare = ["--user", "--map-root-user", "--mount"];
+    let tried = Command::new("unshare").args(unshare).arg("true").output();
+    if !tried.is_ok_and(|output| output.status.success()) {
+        return tepui_check::skip("needs user namespaces");
+    }
+    for (small, expected) in [("$TMPDIR", Cause::HostFull), (&data, Cause::Full)] {
+        let mount = format!("mount -t tmpfs -o size=64k none \"{small}\"; exec \"$0\" \"$@\"");
+        let flags = unshare.join(" ");
+        let script = format!("#!/bin/sh\nexec unshare {flags} sh -ec '{mount}' {program} \"$@\"\n");
+        // A child of another test could still hold a file that this process has written.
+        let mut install = Command::new("sh");
+        install.args([
+            "-c",
+            "printf %s \"$1\" >\"$0\"; chmod +x \"$0\"",
+            &bed.program,
+            &script,
+        ]);
+        assert!(install.status().unwrap().success());
+        assert_eq!(cause(bed.back_up_with(&bed.restic())), expected);
+    }
+}
+
+#[test]
 #[ignore = "needs SeaweedFS"]
 fn s3_reports_wrong_credentials_and_a_server_that_is_down() {
     let mut bed = Bed::new().unwrap();

@@ -98,10 +98,14 @@ impl Authority {
     /// # Errors
     /// If the host cannot provide random numbers.
     pub fn new(now: u64) -> Result<Authority, CertificateError> {
+        Authority::named("Tepui authority", now)
+    }
+
+    pub(crate) fn named(name: &str, now: u64) -> Result<Authority, CertificateError> {
         let key = Key::generate()?;
         // Clients look up an issuer by its name, so each CA gets a unique name.
         let id = u64::from_be_bytes(random());
-        let title = format!("Tepui authority {id:016x}");
+        let title = format!("{name} {id:016x}");
         let params = for_authority(params(&title, starting(now, AUTHORITY_LIFETIME)));
         let certificate = params.self_signed(&key).map_err(cannot_sign)?;
         Authority::of(certificate.der(), key)

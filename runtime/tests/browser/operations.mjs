@@ -19,8 +19,11 @@ await run(async (browser) => {
 
   await page.goto(at(0, "/apps"));
   await inspect("named volumes", /Named volumes.*\/shop\/uploads/s);
+  await page.locator("link[href$='/app.css']").waitFor({ state: "attached" });
   await click("link", "web");
-  await inspect("named volumes of an app", /Named volumes.*\/shop\/uploads/s);
+  await click("link", "Back up now…");
+  await click("button", "Back up");
+  await inspect("named volumes of an app", /Named volumes.*\/shop\/uploads.*Backups/s);
 
   const agent = at(0, `/agents/${cluster.agent}`);
   await page.goto(agent);

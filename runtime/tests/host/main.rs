@@ -48,6 +48,7 @@ mod secure;
 mod statistics;
 mod systemd;
 mod terminals;
+mod trial_cluster;
 mod volume_data;
 mod volumes;
 

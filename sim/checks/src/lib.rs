@@ -20,6 +20,7 @@ pub fn add_to(schedulers: Schedulers) -> Schedulers {
         .with_replicated::<jobs::Burst>("job_burst")
         .with_replicated::<network::NetworkUsers>("network")
         .with_replicated::<operator::SimulatedOperator>("operator")
+        .with_replicated::<operator::PlaceOperator>("place")
         .with_replicated::<services::Deployers>("services")
         .with_replicated::<operator::SiteOperator>("site")
         .with_replicated::<operator::MountingJobs>("site_jobs")

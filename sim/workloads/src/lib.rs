@@ -15,6 +15,7 @@ pub const CHECKS: &[&str] = &[
     "jobs",
     "network",
     "operator",
+    "place",
     "services",
     "site",
     "site_jobs",

@@ -39,6 +39,10 @@ pub struct Config {
     /// The release whose defaults apply.
     #[serde(default)]
     pub defaults: Defaults,
+    /// Whether this is a trial cluster, whose original may still run. Jobs and the queue then stay
+    /// as they were saved, and nothing starts.
+    #[serde(default)]
+    pub is_trial: bool,
 }
 
 /// The default resources of a job. The API fills them in.
@@ -66,6 +70,7 @@ impl Default for Config {
             user: DefaultUser::Framework,
             framework: None,
             queue: tepui_queue::Config::default(),
+            is_trial: false,
         }
     }
 }

@@ -157,6 +157,8 @@ pub enum Error {
     NotDataProcessing(JobName),
     #[error(transparent)]
     Queue(#[from] tepui_queue::Error),
+    #[error("a trial cluster runs no jobs and no queued work: use the real cluster")]
+    Trial,
 }
 
 /// An event for logs, notifications and subscribers. It is published once the state change that

@@ -314,12 +314,15 @@ pub enum Waiting {
     Secret(String),
     /// A named volume cannot be mounted now. The string explains why.
     Volume(String),
+    /// This is a trial cluster.
+    Trial,
 }
 
 impl fmt::Display for Waiting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Waiting::Disabled => f.write_str("the job is disabled"),
+            Waiting::Trial => f.write_str("a trial cluster runs no jobs"),
             Waiting::UsedUp => f.write_str("the schedule has no more scheduled times"),
             Waiting::Request => f.write_str("the job runs only on request"),
             Waiting::DueTime(at) => write!(f, "the next run is due at {}", format_utc(*at)),

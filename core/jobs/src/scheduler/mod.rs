@@ -130,6 +130,9 @@ impl Replicated for Jobs {
     fn on_event(&mut self, now: Now, event: &Event, step: &mut Step) {
         self.begin_step(now, step);
         self.pool.on_event(now, event);
+        if self.config.is_trial {
+            return self.end_step(step);
+        }
         self.kills.on_event(event);
         if matches!(event, Event::Offers(_)) {
             self.place(step);
@@ -208,6 +211,9 @@ impl Replicated for Jobs {
 
     fn on_tick(&mut self, now: Now, step: &mut Step) {
         self.begin_step(now, step);
+        if self.config.is_trial {
+            return self.end_step(step);
+        }
         for _ in 0..TIMERS_PER_TICK {
             let Some(name) = self.agenda.pop_due(now.wall) else {
                 break;
@@ -226,6 +232,9 @@ impl Replicated for Jobs {
     }
 
     fn deadline(&self) -> Option<Time> {
+        if self.config.is_trial {
+            return self.pool.deadline();
+        }
         let is_unsent = !self.restored.writes.is_empty() || !self.restored.outputs.is_empty();
         let deadlines = [
             is_unsent.then_some(self.now.mono),
@@ -257,6 +266,10 @@ impl Jobs {
     /// Passes the step's results to the jobs' children, so that both are stored together. Then
     /// sends the calls to the master.
     fn end_step(&mut self, step: &mut Step) {
+        if self.config.is_trial {
+            // This declines all offers, and makes no claim.
+            return self.pool.settle(self.now, false, &mut step.calls);
+        }
         while let Some(result) = self.results.pop_front() {
             let children: Vec<JobName> = self.children.of(&result.parent).cloned().collect();
             for child in children {

@@ -116,6 +116,9 @@ impl Jobs {
         let Some(status) = self.table.get(name) else {
             return Vec::new();
         };
+        if self.config.is_trial {
+            return Vec::from([Waiting::Trial]);
+        }
         let runs = status
             .runs()
             .iter()

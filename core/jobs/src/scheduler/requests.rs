@@ -23,6 +23,10 @@ impl Jobs {
     /// If the request would be rejected.
     pub fn check(&self, request: &Request) -> Result<(), Error> {
         match request {
+            Request::Secrets(_) | Request::ChangedSecrets(_) | Request::StoreSettings { .. } => {
+                Ok(())
+            }
+            _ if self.config.is_trial => Err(Error::Trial),
             Request::Post(posts) => {
                 graph::check(posts, &self.table, &self.children, self.config.jobs_max)?;
                 posts
@@ -32,10 +36,7 @@ impl Jobs {
             Request::Delete { name, orphans } => self.check_delete(name, *orphans),
             Request::Run { name, arguments } => self.check_run(name, arguments),
             Request::MarkSuccess { name } | Request::Kill { name } => self.find(name).map(drop),
-            Request::KillAll
-            | Request::Secrets(_)
-            | Request::ChangedSecrets(_)
-            | Request::StoreSettings { .. } => Ok(()),
+            Request::KillAll => Ok(()),
             Request::Queue(request) => Ok(self.submissions.check(request)?),
             Request::Complete { task_id, .. } => {
                 let job = self.job_of(task_id)?;

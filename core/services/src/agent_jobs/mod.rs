@@ -463,6 +463,11 @@ impl Work {
             {
                 CopyFailure::Source(on(&call.agent))
             }
+            AgentRequest::InPlace(_, PlaceWork::Fill(..))
+                if error.kind == AgentErrorKind::Damaged =>
+            {
+                CopyFailure::Source(on(&call.agent))
+            }
             _ if call.agent.id == self.target().id => CopyFailure::Target(on(&call.agent)),
             _ => CopyFailure::Source(on(&call.agent)),
         }

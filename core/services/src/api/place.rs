@@ -146,6 +146,8 @@ pub struct PlaceView {
     pub state_saved_at: Option<Wall>,
     /// Whether a requested backup of the state is waiting or running.
     pub is_saving: bool,
+    /// Set in a trial cluster.
+    pub is_read_only: bool,
     /// Why the last attempt to save the state failed.
     pub failure: Option<StateFailure>,
     /// The apps and named volumes that have data, but no `backup` schedule.

@@ -129,6 +129,11 @@ impl PathId {
             _ => self.as_str().into(),
         }
     }
+
+    /// The top-level group, whose apps and volumes share the limits for backups.
+    pub(crate) fn team(&self) -> tepui_network::Zone {
+        tepui_network::Zone::of_app(&self.shown())
+    }
 }
 
 impl GroupVolume {

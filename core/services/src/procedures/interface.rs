@@ -48,6 +48,8 @@ pub enum Order<'a> {
     Probe(&'a AgentId),
     /// Read the backup with this id again, because a restore from it has failed.
     DoubtBackup(&'a str),
+    /// The same, if the restore has met damage.
+    SuspectBackup(&'a str),
     /// Kill the scratch task on this agent.
     KillScratch(&'a TaskId, &'a AgentId),
     /// Have the master repeat the offers that were declined.
@@ -325,6 +327,7 @@ impl Procedures {
         let Some(index) = ordered.and_then(|transfer| self.position(&transfer.procedure)) else {
             return;
         };
+        let is_of_source = matches!(result, Err(CopyFailure::Source(_)));
         match result {
             Ok(()) => {
                 self.running[index].done.insert(spare);
@@ -337,15 +340,17 @@ impl Procedures {
                         .backup()
                         .filter(|_| matches!(phase, Phase::Copying | Phase::Loading))
                 {
-                    let advice = turn
-                        .view()
-                        .volumes
-                        .advice_on_other_backup(backup, &pair.app);
-                    why = format!(
-                        "{}. The backup is now checked. {advice}",
-                        why.trim_end_matches('.')
-                    );
-                    turn.order(Order::DoubtBackup(&backup.label.id));
+                    why = format!("{}. The backup is read again", why.trim_end_matches('.'));
+                    // After a test, the app's own data is in order.
+                    if !self.running[index].record.is_test()
+                        && let Some(way) = turn.view().volumes.other_backup(backup, &pair.app)
+                    {
+                        why += &format!(". If it proves damaged, {way}");
+                    }
+                    turn.order(match is_of_source && backup.repository.is_some() {
+                        true => Order::SuspectBackup(&backup.label.id),
+                        false => Order::DoubtBackup(&backup.label.id),
+                    });
                 }
                 self.end(index, Ending::failed(why), turn);
             }

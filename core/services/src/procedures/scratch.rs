@@ -209,8 +209,8 @@ impl Running {
                 String::from("the command has not ended yet")
             }
             Some(task) => format!(
-                "{app} is not ready on the new volume, where it has no network: see `tepui logs \
-                 {}`",
+                "{app} is still starting on the new volume, where it has no network: see `tepui \
+                 logs {}`",
                 task.id
             ),
         })

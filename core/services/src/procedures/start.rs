@@ -33,10 +33,9 @@ impl Procedures {
         // If the host of an unsettled conversion is lost, a restore is the way out.
         let replaces_data = matches!(kind, Kind::Restore | Kind::Import);
         let is_in_the_way = |record: &&Record| {
-            let yields = record.is_test() && kind != Kind::TestRestore;
             record.scope.overlaps(&scope)
                 && (record.common.is_running() || !replaces_data)
-                && !yields
+                && !record.is_test()
         };
         let all = self.running.iter().map(|running| &running.record);
         let mut rivals = all.filter(|one| !one.has_swapped() || kind == Kind::TestRestore);

@@ -18,7 +18,6 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::procedure::{End, Kind, Outcome, ProcedureId, Start};
 use tepui_core::time::{Now, Time, Wall, doubled};
-use tepui_network::Zone;
 
 /// The maximum number of scheduled tests at a time. Each top-level group has at most one.
 const TESTS_MAX: usize = 8;
@@ -111,10 +110,6 @@ fn policy_with_test<'a>(id: &PathId, view: View<'a>) -> Option<&'a BackupPolicy>
     policy.filter(|policy| policy.test.is_some())
 }
 
-fn team_of(id: &PathId) -> Zone {
-    Zone::of_app(&id.shown())
-}
-
 impl Procedures {
     /// The history of each app and named volume that asks for tests.
     fn histories<'a>(&'a self, view: View<'a>) -> BTreeMap<&'a PathId, History<'a>> {
@@ -134,14 +129,14 @@ impl Procedures {
     /// The next test to start. The one that has waited longest goes first.
     pub fn due_test(&self, now: Now, view: View<'_>) -> Option<PathId> {
         let running = self.running.iter().filter_map(|one| one.record.tested());
-        let teams = BTreeSet::from_iter(running.map(team_of));
+        let teams = BTreeSet::from_iter(running.map(PathId::team));
         if teams.len() >= TESTS_MAX || !view.apps.is_reconciled {
             return None;
         }
         let all = self.histories(view).into_iter();
         let due = all.filter(|(id, history)| {
             policy_with_test(id, view).is_some_and(|one| history.is_due(one, now.wall, view))
-                && !teams.contains(&team_of(id))
+                && !teams.contains(&id.team())
                 && (self.refusals.get(*id)).is_none_or(|one| one.retry_at <= now.mono)
                 && view.volumes.newest_available(id).is_some()
         });

@@ -95,6 +95,13 @@ impl Routing {
         Ok(())
     }
 
+    /// Takes the hosts of a restored state off the network, so that new hosts send them nothing.
+    pub fn forget_earlier_hosts(&mut self, turn: &mut Turn<'_>) {
+        for subnet in self.network.silent_hosts() {
+            self.remove_network_host(subnet, turn);
+        }
+    }
+
     /// Returns whether a host had this subnet.
     fn remove_network_host(&mut self, subnet: Subnet, turn: &mut Turn<'_>) -> bool {
         let Some(agent_id) = self.network.remove_member(subnet, turn.step) else {

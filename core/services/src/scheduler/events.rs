@@ -233,7 +233,9 @@ impl Services {
     /// Passes an expired timer of the apps to the handler for its kind. Task timers are postponed
     /// until reconciliation is complete.
     pub(super) fn on_timer(&mut self, timer: Timer, turn: &mut Turn<'_>) {
-        if matches!(timer, Timer::Task(_)) && !self.shared.is_reconciled {
+        // A trial cluster would probe the tasks of its original.
+        let is_foreign = matches!(timer, Timer::Check(..)) && self.shared.config.is_trial;
+        if (matches!(timer, Timer::Task(_)) || is_foreign) && !self.shared.is_reconciled {
             // The task may already have reached the awaited state. Wait for reconciliation to
             // report it.
             return self.shared.timers.set(timer, turn.now.mono + POSTPONED);

@@ -68,6 +68,7 @@ impl Host for Services {
             }
             Order::Probe(agent_id) => self.tell_volumes(ToVolumes::Probe(agent_id), turn),
             Order::DoubtBackup(id) => self.tell_volumes(ToVolumes::RestoreFailed(id), turn),
+            Order::SuspectBackup(id) => self.tell_volumes(ToVolumes::RestoreMetDamage(id), turn),
             Order::KillScratch(task_id, agent_id) => {
                 let kills = &mut self.shared.kills;
                 kills.add(task_id.clone(), Some(agent_id.clone()), now.mono);

@@ -302,6 +302,9 @@ impl Services {
     /// The URLs that receive all events.
     #[must_use]
     pub fn callbacks(&self) -> Vec<String> {
+        if self.shared.config.is_trial {
+            return Vec::new();
+        }
         self.callbacks.iter().cloned().collect()
     }
 

@@ -1,10 +1,10 @@
 //! Starts the restores that the [volumes machine](crate::volumes) chooses after the loss of all
-//! hosts, and tells it their results.
+//! hosts, and tells it their results. Also refuses what a trial cluster must not do.
 
 use super::{Services, Turn};
 use crate::api::{
-    AgentReport, Answer, PlaceView, ProcedureOrder, ProcedureRequest, RecoveryRequest,
-    RecoveryView, Reply,
+    AgentReport, Answer, BackupRequest, Error, PlaceRequest, PlaceView, ProcedureOrder,
+    ProcedureRequest, RecoveryRequest, RecoveryView, RefusalReason, Reply, Request,
 };
 use crate::definition::PathId;
 use alloc::collections::BTreeSet;
@@ -32,12 +32,27 @@ impl Services {
         self.volumes.recovery()
     }
 
+    pub(super) fn refuse_in_trial(&self, request: &Request) -> Result<(), Error> {
+        let message = match request {
+            _ if !self.shared.config.is_trial => return Ok(()),
+            Request::Backups(
+                BackupRequest::Make(_)
+                | BackupRequest::Wipe(_)
+                | BackupRequest::Place(PlaceRequest::Set(_) | PlaceRequest::SaveState),
+            ) => "A trial cluster only reads backups. Run this in the real cluster.",
+            Request::Subscribe(_) => "A trial cluster sends no events. Read /v2/events instead.",
+            _ => return Ok(()),
+        };
+        Err(Error::Refused(RefusalReason::Unfit, message.into()))
+    }
+
     pub(super) fn ask_recovery(&mut self, request: RecoveryRequest, turn: &mut Turn<'_>) -> Answer {
         match request {
             RecoveryRequest::Begin { url, hosts } => {
                 self.with_volumes(turn, |volumes, turn| {
                     volumes.begin_recovery(url, hosts, turn)
                 })?;
+                self.with_routing(turn, crate::routing::Routing::forget_earlier_hosts);
             }
             RecoveryRequest::Continue => {
                 self.with_volumes(turn, crate::volumes::Volumes::continue_recovery)?;

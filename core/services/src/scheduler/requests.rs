@@ -25,6 +25,7 @@ impl Services {
     /// collects the resulting writes, calls and events. The answer is `Reply::Done` unless the
     /// request has a result.
     pub(super) fn handle_request(&mut self, request: Request, turn: &mut Turn<'_>) -> Answer {
+        self.refuse_in_trial(&request)?;
         match request {
             Request::Change {
                 change,

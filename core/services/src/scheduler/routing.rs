@@ -127,7 +127,7 @@ impl Services {
     /// The account at the ACME CA.
     #[must_use]
     pub fn acme(&self) -> Option<&Acme> {
-        self.routing.acme()
+        self.routing.acme().filter(|_| !self.shared.config.is_trial)
     }
 
     /// The state of the automatic certificates, by domain.

@@ -156,6 +156,9 @@ pub trait VolumeHosts {
 
     /// Whether the agent is registered, and has not offered a volume that an app waits for.
     fn withholds_volume(&self, agent_id: &AgentId) -> bool;
+
+    /// Whether the cluster restores this volume by itself, after the loss of all hosts.
+    fn is_recovering(&self, key: &str) -> bool;
 }
 
 /// What a [`super::Service`] can access during one step.

@@ -130,7 +130,7 @@ impl Service {
                 is_about_backups: false,
                 is_note: false,
                 since: absence.since,
-                text: Self::explain_absence(&agent, absence, &advice),
+                text: Self::explain_absence(hosts, &key, &agent, absence, &advice),
             })
         })
     }
@@ -157,7 +157,16 @@ impl Service {
     /// Explains that the agent of a volume is absent. `advice` says how to continue without it.
     ///
     /// This is the text of the warning for an app that cannot run without the data on that agent.
-    pub fn explain_absence(agent: &Agent, absence: Absence, advice: &str) -> String {
+    pub fn explain_absence(
+        hosts: &dyn VolumeHosts,
+        key: &str,
+        agent: &Agent,
+        absence: Absence,
+        advice: &str,
+    ) -> String {
+        if hosts.is_recovering(key) {
+            return "The cluster restores its data from its backup: see `tepui backups`.".into();
+        }
         let since = Version(absence.since);
         let state = match absence.kind {
             AbsenceKind::Unreachable => format!("has been unreachable since {since}"),

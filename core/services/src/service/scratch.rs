@@ -16,9 +16,9 @@ use tepui_workload::{
     Agent, ContainerKind, ExtraHost, Fit, Needs, Network, Port, TaskSpec, Volume, VolumeSource,
 };
 
-/// The start of the last part of its id. The first part names the app, whose permissions and
-/// secrets the task has.
-const MARK: &str = "scratch-";
+/// The start of the last part of a scratch task's id. The first part names the app, whose
+/// permissions and secrets the task has.
+pub const SCRATCH_MARK: &str = "scratch-";
 /// The first port that stands in for a host port. All ports are free in the task's own network.
 const FIRST_PORT: u16 = 31_000;
 const HEALTH_INTERVAL_MAX: Duration = Duration::from_secs(1);
@@ -26,7 +26,7 @@ const HEALTH_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// Whether a task is a scratch task, perhaps of an earlier leader.
 pub fn is_scratch(task_id: &TaskId) -> bool {
     let last = task_id.as_str().rsplit_once('.');
-    last.is_some_and(|(_, last)| last.starts_with(MARK))
+    last.is_some_and(|(_, last)| last.starts_with(SCRATCH_MARK))
 }
 
 /// The volumes on which a scratch task runs.
@@ -156,7 +156,7 @@ impl Service {
         }
         let placement = pool.reuse(key, agent_id, &needs)?;
         let id = format!(
-            "{}.{MARK}{}",
+            "{}.{SCRATCH_MARK}{}",
             self.id.flat(),
             UpdateId::draw(&mut shared.rng)
         );

@@ -52,6 +52,20 @@ fn failures_count_after_the_grace_period_and_get_the_task_killed() {
 }
 
 #[test]
+fn a_trial_cluster_probes_no_task_before_it_knows_that_the_task_is_its_own() {
+    let mut bench = Bench::new();
+    bench.deploy(&checked(HealthProtocol::Http));
+    bench.probes.clear();
+    bench.config.is_trial = true;
+    bench.elect();
+    bench.wait(5 * SECOND);
+    assert!(bench.probes.is_empty());
+    bench.event(&tepui_core::scheduler::Event::Reconciled);
+    bench.wait(2 * SECOND);
+    assert_eq!(bench.probes.len(), 1);
+}
+
+#[test]
 fn health_survives_a_failover_and_results_of_the_old_leader_are_ignored() {
     let mut bench = Bench::new();
     bench.deploy(&checked(HealthProtocol::Http));

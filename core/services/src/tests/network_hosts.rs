@@ -202,6 +202,21 @@ fn a_revoked_host_leaves_the_network_with_its_instances() {
 }
 
 #[test]
+fn a_recovery_takes_the_earlier_hosts_off_the_network() {
+    let mut bench = with_hosts();
+    let now = tepui_core::wire::encode(&bench.now.wall);
+    let key = tepui_core::scheduler::replicated::RESCUED;
+    bench.entries.insert(key.into(), now.into());
+    bench.fail_over();
+    poll(&mut bench, 1);
+    let url = "/mnt/place".into();
+    let begin = RecoveryRequest::Begin { url, hosts: 1 };
+    bench.request(Request::Recovery(begin)).unwrap();
+    let hosts = bench.services.network().hosts();
+    assert_eq!(Vec::from_iter(hosts.keys()), [&subnet(1)]);
+}
+
+#[test]
 fn a_host_with_a_problem_gets_only_apps_that_are_not_on_the_network() {
     let mut bench = with_hosts();
     bench.agents = 1;

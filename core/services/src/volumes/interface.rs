@@ -80,6 +80,8 @@ pub enum Input<'a> {
     WipeAttached(&'a Arc<str>),
     /// A restore from the backup with this id has failed.
     RestoreFailed(&'a str),
+    /// The same, because of the stored data.
+    RestoreMetDamage(&'a str),
     /// The last task of a removed app has stopped.
     AppEnded(&'a PathId),
 }
@@ -355,6 +357,7 @@ impl Volumes {
                 }
             }
             Input::RestoreFailed(id) => self.backups.doubt(id),
+            Input::RestoreMetDamage(id) => self.backups.suspect(id, turn),
             Input::AppEnded(id) => {
                 self.delete_attached_volumes(id, turn);
                 self.forget_authors(id, turn);

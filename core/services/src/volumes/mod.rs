@@ -141,6 +141,10 @@ impl VolumeHosts for Volumes {
     fn withholds_volume(&self, agent_id: &AgentId) -> bool {
         self.hosts.withholds_volume(agent_id)
     }
+
+    fn is_recovering(&self, key: &str) -> bool {
+        self.recovery.as_ref().is_some_and(|one| one.has(key))
+    }
 }
 
 fn volume_error(message: String) -> Error {

@@ -295,7 +295,7 @@ impl Volumes {
             {
                 let advice = self.restore_advice(&id, &site.key, apps);
                 let advice = advice.unwrap_or_else(|| volume.recovery_advice(&site.key));
-                let text = Service::explain_absence(&site.agent, absence, &advice);
+                let text = Service::explain_absence(self, &site.key, &site.agent, absence, &advice);
                 return Some(warning(true, absence.since, text));
             }
         }

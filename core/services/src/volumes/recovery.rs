@@ -53,6 +53,10 @@ pub(super) struct Recovery {
 }
 
 impl Recovery {
+    pub(super) fn has(&self, key: &str) -> bool {
+        self.record.pending.contains_key(key)
+    }
+
     fn of(record: RecoveryRecord) -> Recovery {
         Recovery {
             record,
@@ -135,10 +139,6 @@ impl Volumes {
             missing_hosts: recovery.record.hosts.saturating_sub(recovery.agents),
             pending: pending.collect(),
         })
-    }
-
-    pub(super) fn is_recovering(&self, key: &str) -> bool {
-        (self.recovery.as_ref()).is_some_and(|one| one.record.pending.contains_key(key))
     }
 
     /// The restores that this leader has started, and whose results it has yet to record.

@@ -12,6 +12,7 @@
 
 mod checks;
 mod device;
+mod fence;
 mod flows;
 mod iptables;
 mod kernel;
@@ -25,6 +26,7 @@ mod rules;
 
 pub use checks::{check_firewall, check_settings, check_support};
 pub use device::is_configured;
+pub use fence::Fence;
 pub use network::{HostNetwork, Options};
 pub use probe::check_peers;
 pub use tepui_network::host::{DEVICE, Problem, Status};

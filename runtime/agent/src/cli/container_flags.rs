@@ -268,7 +268,11 @@ impl ContainerFlags {
     /// The networks that containers can join.
     pub(super) fn networks(&self, work_dir: &WorkDir, reaper: Reaper) -> Networks {
         let settings = Settings {
-            config_dir: self.network_cni_config_dir.clone(),
+            config_dir: match tepui_http::secure::is_trial() {
+                // A file could replace `bridge` by a network that the fence does not cover.
+                true => PathBuf::new(),
+                false => self.network_cni_config_dir.clone(),
+            },
             plugins_dirs: self.plugins_dirs(),
             state_dir: work_dir.root().join("meta/networks"),
             plugin_timeout: PLUGIN_TIMEOUT,

@@ -1,17 +1,19 @@
 //! Derives the settings of the cluster network and the load balancer from the agent's flags.
 
 use super::Flags;
-use crate::container::Containers;
+use crate::container::isolation::Isolation;
 use crate::container::name_servers::NameServers;
 use crate::container::networks::AgentChildren;
 use crate::container::run_dir::RunDir;
+use crate::container::{Containers, Reaper};
 use crate::host_services::{
     Assignments, BalancerOptions, ClusterNetwork, Companions, Host, HostServices,
-    InternalPortOptions, NetworkOptions, follow_hosts,
+    InternalPortOptions, NetworkOptions, follow_hosts, maintain_fence,
 };
 use std::io;
 use std::sync::Arc;
 use tepui_core::resources::{Range, Resources, Value};
+use tepui_host_network::Fence;
 use tepui_http::BlockedAddresses;
 use tepui_isolation::network::Networks;
 use tepui_network::JOIN_NAME;
@@ -32,6 +34,14 @@ pub(super) fn cluster_network(
         default_dns: name_servers.of(JOIN_NAME),
         blocked,
         companions,
+    })
+}
+
+/// `None` outside a trial cluster.
+pub(super) fn fence(isolation: &Isolation, reaper: &Reaper) -> Option<Arc<Fence>> {
+    tepui_http::secure::is_trial().then(|| {
+        let children = Arc::new(AgentChildren::new(reaper.clone()));
+        Arc::new(Fence::new(children, isolation.parent_cgroup()))
     })
 }
 
@@ -77,6 +87,9 @@ impl Flags {
             further_clients: self.containers.internal_port_clients.clone(),
             file: settings.work_dir.root().join("meta/cluster-hosts.json"),
         }));
+        if let Some(fence) = &settings.fence {
+            tepui_spawn::spawn(maintain_fence(Arc::clone(fence), self.master.clone()));
+        }
         let network = settings.cluster_network.clone();
         Ok(HostServices::start(host, assignments, network, balancer))
     }

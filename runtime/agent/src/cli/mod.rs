@@ -319,7 +319,12 @@ impl Flags {
             .containers
             .roots(&isolation, work_dir, &self.disk, &blocked);
         let (roots, missing) = roots.map_err(Failure::usage)?;
-        let docker = self.containers.docker(work_dir);
+        let fence = host_services::fence(&isolation, &reaper);
+        let docker = match fence {
+            // The fence does not cover Docker Engine's containers, so the agent runs their images.
+            Some(_) => Ok(None),
+            None => self.containers.docker(work_dir),
+        };
         let fetcher = Fetcher::open(self.fetcher.options(work_dir), blocked.clone());
         let fetcher = fetcher.map_err(|error| {
             Failure::usage(format!("--fetcher_cache_dir cannot be used: {error}"))
@@ -347,6 +352,7 @@ impl Flags {
             docker: docker.map_err(|error| Failure::usage(format!("--docker_config: {error}")))?,
             networks,
             cluster_network,
+            fence,
             name_servers,
             host_paths: self.containers.host_path_volumes.clone(),
             sandbox_directory: self.containers.sandbox_directory.clone(),

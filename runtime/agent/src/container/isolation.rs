@@ -269,6 +269,11 @@ impl Isolation {
         &self.options.devices.files
     }
 
+    /// See [`Groups::parent_in_2`].
+    pub(crate) fn parent_cgroup(&self) -> Option<PathBuf> {
+        self.groups.as_ref()?.parent_in_2()
+    }
+
     /// The directory for containers in the host's cgroups.
     pub(super) fn cgroups_root(&self) -> &str {
         &self.options.cgroups_root

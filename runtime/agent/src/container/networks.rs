@@ -4,6 +4,7 @@ use super::launch::Containers;
 use super::reaper::Reaper;
 use super::share::Share;
 use super::stop::Stop;
+use std::collections::BTreeSet;
 use std::io;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
@@ -135,6 +136,22 @@ fn shown(attached: &Attached, info: Option<&v1::ContainerInfo>) -> Vec<v1::Netwo
 }
 
 impl Containers {
+    /// In a trial cluster, makes sure that a container on these networks cannot reach the outside.
+    /// Blocks.
+    pub(super) fn confine(&self, joins: &[Join], is_revocable: bool) -> Result<(), String> {
+        let Some(fence) = &self.settings().fence else {
+            return Ok(());
+        };
+        let covered = [JOIN_NAME, LOOPBACK_NAME, "bridge"];
+        let loaded = match joins.iter().find(|one| !covered.contains(&&*one.name)) {
+            Some(other) => Err(format!("it is on the network '{}'", other.name)),
+            // Its cgroup may have another parent.
+            None if is_revocable => Err(String::from("it has revocable resources")),
+            None => (fence.load(&BTreeSet::new(), false)).map_err(|problem| problem.to_string()),
+        };
+        loaded.map_err(|why| format!("a trial cluster cannot confine this container: {why}"))
+    }
+
     /// Creates a container's network namespace, and attaches it to the requested networks. Blocks.
     pub(super) fn attach(&self, id: &str, joins: &[Join], stop: &Stop) -> Result<Attached, String> {
         let settings = self.settings();

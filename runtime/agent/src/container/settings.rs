@@ -19,6 +19,7 @@ use crate::node::history::SharedHistory;
 use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
+use tepui_host_network::Fence;
 use tepui_isolation::network::Networks;
 use tepui_process::net::find::Masters;
 
@@ -55,6 +56,8 @@ pub struct Settings {
     pub networks: Networks,
     /// The network that connects containers on all hosts.
     pub cluster_network: ClusterNetwork,
+    /// Set in a trial cluster, whose containers must not reach the outside.
+    pub fence: Option<Arc<Fence>>,
     /// The DNS servers for containers whose networks specify none.
     pub name_servers: NameServers,
     /// The directories of the host that tasks may mount.

@@ -200,6 +200,7 @@ impl Containers {
                 .map(|image| settings.roots.make(id, image))
                 .transpose()?;
             let joins = requested(order.container, order.volumes)?;
+            self.confine(&joins, order.share.is_some_and(Share::is_revocable))?;
             if !joins.is_empty() {
                 let attached = self.attach(id, &joins, order.stop)?;
                 self.show_networks(id, order.container, &attached);

@@ -1,4 +1,5 @@
-//! Keeps the list of the cluster's hosts, which may connect to the containers' internal ports.
+//! Keeps the list of the cluster's hosts. They may connect to the containers' internal ports, and
+//! the containers of a trial cluster may connect to them.
 //!
 //! Only an agent with such a port polls the leader for the list. A new port is closed to other
 //! hosts until the list has arrived. While no master responds, the last list stays in effect.
@@ -12,6 +13,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_host_network::Fence;
 use tepui_http::cluster;
 use tepui_isolation::network::{AddressRange, CLIENTS_MAX, Guard};
 use tepui_process::disk::replaced;
@@ -178,6 +180,26 @@ async fn follow_while_needed(options: &Options) {
             store(&hosts, options.file.clone()).await;
         }
         sleep_until(poll_at.min(repair_at)).await;
+    }
+}
+
+/// Lets a trial cluster's containers reach its hosts, and restores rules that were removed.
+pub async fn maintain_fence(fence: Arc<Fence>, masters: Masters) {
+    let mut complaint = Complaint::default();
+    loop {
+        // The list's `servers` are left out: at first, they include the original's scheduler.
+        let (hosts, is_complete) = match timeout(REPAIR_INTERVAL, poll(&masters, None)).await {
+            Ok(Ok(Some(list))) => (list.addresses, list.is_complete),
+            _ => (BTreeSet::new(), false),
+        };
+        let fence = Arc::clone(&fence);
+        let loaded = blocking(move || fence.load(&hosts, is_complete)).await;
+        complaint.set(
+            loaded
+                .err()
+                .map(|why| format!("no container can start: {why}")),
+        );
+        tokio::time::sleep(POLL_PAUSE_MIN).await;
     }
 }
 

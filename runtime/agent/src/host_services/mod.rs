@@ -16,7 +16,7 @@ mod network;
 pub use balancer::Options as BalancerOptions;
 pub use companion::Companions;
 pub use follower::Host;
-pub use internal_ports::{Options as InternalPortOptions, follow_hosts};
+pub use internal_ports::{Options as InternalPortOptions, follow_hosts, maintain_fence};
 pub use network::{ClusterNetwork, Options as NetworkOptions, read_membership};
 pub use tepui_network::host::Membership;
 

@@ -199,6 +199,9 @@ pub enum Change {
         /// Whether `app` is the full name of a named volume.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         named: bool,
+        /// An app that mounts the volume. The web UI shows its page afterwards.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        mounted_by: Option<String>,
     },
     /// Reset the launch backoff after failures.
     ResetDelay { app: String },
@@ -463,6 +466,13 @@ impl Change {
         let name = self.name();
         match (self, self.api()) {
             (Change::Rollback { .. } | Change::Cancel { .. }, _) => of.link(&["deployments"], &[]),
+            (
+                Change::BackUp {
+                    mounted_by: Some(app),
+                    ..
+                },
+                _,
+            ) => of.link(&[list, app.trim_start_matches('/')], &[]),
             _ if self.is_of_named_volume() => named_volumes::page(of, name),
             // Link to the list, because volumes can belong to an app that was already destroyed.
             (Change::TakeBack { .. } | Change::DeleteVolumes { .. }, _) => of.link(&[list], &[]),
@@ -517,7 +527,7 @@ impl Change {
             Change::TakeBack { volumes, .. } | Change::DeleteVolumes { volumes, .. } => {
                 volumes::plan(self, volumes, to)
             }
-            Change::BackUp { app, named } => Ok(volumes::plan_backup(app, *named)),
+            Change::BackUp { app, named, .. } => Ok(volumes::plan_backup(app, *named)),
             _ if self.starts_operation() => data::plan(self, to, may_force),
             Change::Submit { definition } => queue::submit(to, self.name(), definition),
             Change::CancelSubmission { submission } => queue::cancel(to, submission),

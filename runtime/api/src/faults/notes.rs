@@ -7,6 +7,7 @@ use crate::query::start;
 use crate::text::counted;
 use std::net::SocketAddr;
 
+pub const TRIAL: &str = "trial";
 pub const UNAUTHENTICATED: &str = "unauthenticated";
 pub const SINGLE_MASTER: &str = "single_master";
 pub const APP_HINT: &str = "app_hint";
@@ -29,6 +30,7 @@ pub const OPERATION_FAILED: &str = "operation_failed";
 
 /// The id and the meaning of each kind of note.
 pub const NOTES: &[(&str, &str)] = &[
+    (TRIAL, "The cluster is a trial, restored from backups."),
     (
         UNAUTHENTICATED,
         "A master, agent or scheduler listens beyond loopback without authentication.",
@@ -114,12 +116,19 @@ pub fn find(cluster: &Cluster) -> Vec<Fault> {
         page: link::to(&["timeline"]),
         ..Fault::warning(LIBPROCESS_REFUSED, text, &["events"])
     });
-    unauthenticated(cluster)
+    trial(cluster)
         .into_iter()
+        .chain(unauthenticated(cluster))
         .chain(single_master(cluster))
         .chain(refused)
         .chain(duplicates::unverified(cluster))
         .collect()
+}
+
+fn trial(cluster: &Cluster) -> Option<Fault> {
+    let text = "This is a trial cluster: containers cannot connect to the outside, no job runs, \
+                and no backup is made";
+    (cluster.about.is_trial).then(|| Fault::warning(TRIAL, text, &["backups"]))
 }
 
 fn single_master(cluster: &Cluster) -> Option<Fault> {

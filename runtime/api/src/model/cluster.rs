@@ -30,6 +30,8 @@ pub struct About {
     pub quorum: u32,
     /// Whether every caller must use TLS and authenticate.
     pub is_secure: bool,
+    /// Whether it was restored with `--trial`.
+    pub is_trial: bool,
     /// When the cluster's CA, or a certificate above it, expires. `None` if there is no CA.
     pub ca_expires: Option<Moment>,
 }

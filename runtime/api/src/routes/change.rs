@@ -91,7 +91,7 @@ impl ChangeRequest {
                     text.into()
                 }
                 // An empty field leaves the choice to the scheduler.
-                "volume" | "agent" | "backup" | "id" if !text.trim().is_empty() => {
+                "volume" | "agent" | "backup" | "id" | "mounted_by" if !text.trim().is_empty() => {
                     text.trim().into()
                 }
                 "wipe" | "early" | "named" => (text == "true").into(),

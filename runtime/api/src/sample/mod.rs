@@ -61,6 +61,7 @@ pub fn cluster(size: Size) -> Cluster {
     let mut cluster = Cluster::default();
     cluster.about = About {
         is_secure: false,
+        is_trial: false,
         ca_expires: None,
         name: Arc::from(if size == Size::Full { "prod-eu" } else { "" }),
         colour: Arc::from(if size == Size::Full { "#9b0808" } else { "" }),

@@ -229,6 +229,8 @@ report! {
         pub state_saved_at: Option<Moment> => "stateSavedAt",
         /// Whether a requested backup of the state is waiting or running.
         pub saving: bool => "saving",
+        /// Set in a trial cluster.
+        pub read_only: bool => "readOnly",
         /// Why the last attempt to save the state failed.
         pub failure: Option<String> => "failure",
         /// The apps and named volumes that have data, but no `backup` schedule.

@@ -11,14 +11,40 @@ use crate::session::{Session, encoded};
 use crate::text::counted;
 use crate::things::agents::FINDER;
 use clap::Args;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 use tepui_api::act::Act;
 use tepui_api::model::AgentState;
+use tepui_api::query::LIMIT_MAX;
 use tepui_api::view::{AgentDetail, AgentRow};
 
 /// The maximum number of agents on one host that are examined to find the one with a given port.
 const SAME_HOST: usize = 100;
+
+/// The names of hosts, by the ids and by the hostnames of their agents. Empty for a user who may
+/// not list the agents.
+pub(super) fn names_of_hosts(session: &mut Session<'_, '_>) -> BTreeMap<String, String> {
+    // A replaced host has passed its name on.
+    let asked = ListRequest::first("-state:gone", LIMIT_MAX);
+    let (agents, _) = first::<AgentRow>(session, "agents", &asked).unwrap_or_default();
+    let mut names = BTreeMap::new();
+    for agent in agents {
+        if let Some(name) = &agent.name {
+            names.insert(agent.agent_id.to_string(), name.to_string());
+            names.insert(agent.hostname.to_string(), name.to_string());
+        }
+    }
+    names
+}
+
+/// [`names_of_hosts`] for a table on a terminal. Scripts get addresses.
+pub(super) fn host_names(session: &mut Session<'_, '_>) -> BTreeMap<String, String> {
+    match session.around.screen {
+        Some(_) => names_of_hosts(session),
+        None => BTreeMap::new(),
+    }
+}
 
 /// Flags of commands that change agents.
 #[derive(Clone, Debug, Default, Args)]

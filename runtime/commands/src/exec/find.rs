@@ -8,6 +8,7 @@ use tepui_core::ids::AgentId;
 use tepui_mesos::v1::ContainerId;
 use tepui_process::cli::report;
 use tepui_process::net::find::Masters;
+use tepui_services::SCRATCH_MARK;
 
 /// The maximum number of tasks listed for an ambiguous name.
 const LISTED_MAX: usize = 10;
@@ -168,7 +169,7 @@ fn choose<'a>(tasks: &'a [Task], wanted: &str) -> Result<&'a Task, String> {
         let is_own = |task: &&Task| {
             // A restore's scratch task does not have the app's data.
             let parts = task.id.rsplit_once('.');
-            parts.is_some_and(|(app, last)| app == flat && !last.starts_with("scratch-"))
+            parts.is_some_and(|(app, last)| app == flat && !last.starts_with(SCRATCH_MARK))
         };
         found = tasks.iter().filter(is_own).collect();
     }

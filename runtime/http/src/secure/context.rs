@@ -130,6 +130,10 @@ impl Context {
         self.pin
     }
 
+    pub(super) fn is_trial(&self) -> bool {
+        self.trust.has_name_with(super::TRIAL_AUTHORITY)
+    }
+
     pub(super) fn trusts(&self, authority: Pin) -> bool {
         self.trust.has(authority)
     }

@@ -37,6 +37,9 @@ use tokio::net::TcpStream;
 /// The first byte that a TLS client sends.
 pub const FIRST_BYTE: u8 = 0x16;
 
+/// The start of the name of a trial cluster's CA.
+pub const TRIAL_AUTHORITY: &str = "Tepui trial authority";
+
 static CONTEXT: RwLock<Option<Arc<Context>>> = RwLock::new(None);
 static CREDENTIALS: RwLock<Option<Arc<dyn Credentials>>> = RwLock::new(None);
 /// The addresses that the user gave with an `https://` prefix. Connections to them must use TLS.
@@ -86,6 +89,13 @@ pub fn context() -> Option<Arc<Context>> {
 #[must_use]
 pub fn is_on() -> bool {
     CONTEXT.read().is_some()
+}
+
+/// Whether this process belongs to a trial cluster, which `tepui init --restore --trial` creates.
+/// The mark is in the name of the CA, so no node can join such a cluster without it.
+#[must_use]
+pub fn is_trial() -> bool {
+    context().is_some_and(|context| context.is_trial())
 }
 
 /// The scheme of the URLs that this process hands out: `http` or `https`.

@@ -107,6 +107,13 @@ struct Verified {
 }
 
 impl Trust {
+    /// Whether the subject of a trusted CA contains this text.
+    pub(super) fn has_name_with(&self, text: &str) -> bool {
+        let all = self.authorities.iter();
+        let mut parts = all.flat_map(|anchor| anchor.subject.windows(text.len()));
+        parts.any(|part| part == text.as_bytes())
+    }
+
     /// Trusts these CAs, and the CA with this pin if the peer sends its certificate.
     ///
     /// # Errors

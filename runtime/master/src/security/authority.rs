@@ -258,6 +258,9 @@ pub(super) async fn set_networks(call: &SecurityRequest) -> Outcome {
 /// Rotates the CA. The cluster key is replaced too, because a compromised master has the previous
 /// key.
 pub(super) async fn rotate(call: &SecurityRequest) -> Outcome {
+    if secure::is_trial() {
+        return Err(conflict("A trial cluster keeps its CA, which marks it."));
+    }
     let manager = &call.master.security;
     let access = &call.access;
     let previous = signer(manager, access)?;

@@ -134,6 +134,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
         CRON,
         |info| Config {
             framework: Some(info.clone()),
+            is_trial: tepui_http::secure::is_trial(),
             ..config
         },
         crate::chronos::refuse,

@@ -229,6 +229,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
         SERVICE,
         |info| Config {
             framework: Some(info.clone()),
+            is_trial: tepui_http::secure::is_trial(),
             // An insecure cluster has no permissions, so `ByPermission` means `Always` there.
             // Decide this here, because the security mode is not known earlier.
             reclaim: match config.reclaim {

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use tepui_core::access::{self, Change, Grant, Host, HostId, Mode, Principal, Rights};
 use tepui_core::ids::MasterId;
-use tepui_http::secure::Name;
+use tepui_http::secure::{Name, TRIAL_AUTHORITY};
 
 const FOUNDING: &str = "founding.json";
 
@@ -159,6 +159,9 @@ pub struct FirstHost<'a> {
     pub names: &'a [String],
     /// The lifetime of its certificate.
     pub lifetime: Duration,
+    /// Whether the cluster is a trial. It then gets a CA of its own, and trusts no earlier one, so
+    /// its nodes and those of the original cannot connect to each other.
+    pub is_trial: bool,
 }
 
 /// Makes this host master 1 of the cluster with the saved `access`, whose cluster keys the
@@ -173,11 +176,23 @@ pub fn found_again(
     let key_of = |id: u64| directory.cluster_key(id)?.ok_or_else(missing);
     let mut records = access.authorities.to_vec();
     let mut changes = Vec::new();
-    if records.is_empty() {
-        let new = new_authority(None)?;
+    if records.is_empty() || first.is_trial {
+        let new = match first.is_trial {
+            true => Authority::named(TRIAL_AUTHORITY, certificates::now())?,
+            false => new_authority(None)?,
+        };
         let key = key_of(access.key.ok_or_else(missing)?)?;
-        records.push(new.record(1, key.seal(seal::AUTHORITY, &new.key().to_der()), None));
+        let sealed = key.seal(seal::AUTHORITY, &new.key().to_der());
+        let number = records.last().map_or(0, |latest| latest.number) + 1;
+        records = vec![new.record(number, sealed, None)];
         changes.push(Change::AddAuthority(records[0].clone()));
+        changes.push(Change::RetireAuthorities { before: number });
+    }
+    if first.is_trial {
+        changes.push(Change::SetPlainNetworks(Vec::new()));
+        // Each takes the tokens that were derived from it along.
+        let tokens = access.tokens.iter().filter(|(_, one)| one.parent.is_none());
+        changes.extend(tokens.map(|(id, _)| Change::DeleteToken { id: *id }));
     }
     let latest = records.last().expect("there is a CA");
     let sealed = latest.key.clone().ok_or_else(missing)?;

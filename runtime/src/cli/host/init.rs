@@ -231,7 +231,8 @@ Browsers and curl verify the cluster with {}/{}.
 
 fn backup(host: &Host) -> String {
     format!(
-        "Back up {} and node.toml beside it: a saved registry cannot be restored alone.",
+        "Back up {} and node.toml beside it: a saved registry cannot be restored alone.\n\
+         Or run `tepui backups enable`, so that the cluster backs itself up to outside storage.",
         host.security.path().display()
     )
 }

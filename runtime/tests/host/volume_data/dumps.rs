@@ -4,6 +4,7 @@ use super::{DATA, Site, database_image};
 use crate::images::is_possible;
 use crate::installed::Registry;
 use crate::support::cluster::Cluster;
+use crate::support::needs::available;
 use crate::support::until;
 use serde_json::{Value, json};
 
@@ -40,9 +41,19 @@ fn shop(image: &str, is_named: bool, load: &str) -> Value {
 
 #[test]
 fn a_dump_is_tested_and_loaded_and_a_failed_load_changes_nothing() {
-    if !is_possible() {
-        return;
+    if is_possible() {
+        test_and_load_dumps(false);
     }
+}
+
+#[test]
+fn dumps_in_a_place_are_tested_and_loaded_too() {
+    if is_possible() && available(&["restic"]) {
+        test_and_load_dumps(true);
+    }
+}
+
+fn test_and_load_dumps(has_place: bool) {
     let registry = Registry::start();
     let image = database_image(&registry);
     let mut cluster = Cluster::start(1, 0);
@@ -50,6 +61,12 @@ fn a_dump_is_tested_and_loaded_and_a_failed_load_changes_nothing() {
         cluster.add_agent(&[&format!("--hostname={host}"), "--containerizers=mesos"]);
     }
     let site = Site::of(cluster, "0.4");
+    if has_place {
+        let place = site.cluster.path("place").display().to_string();
+        std::fs::create_dir(&place).unwrap();
+        let key = format!("--recovery-key-file={place}.key");
+        site.says(&["backups", "enable", &place, &key, "--yes"]);
+    }
     let output = |words: &[&str]| {
         let ran = site.cluster.run(0, words);
         String::from_utf8_lossy(&[ran.stdout, ran.stderr].concat()).into_owned()
@@ -71,7 +88,7 @@ fn a_dump_is_tested_and_loaded_and_a_failed_load_changes_nothing() {
         let in_app = |line: &str| site.says(&["exec", app, "--", "sh", "-c", line]);
         in_app(&format!("echo second >>{DATA}/rows"));
         site.says(&["volumes", "backup", name]);
-        assert!(site.says(&["backups", "test", name]).contains("has passed"));
+        assert!(site.says(&["backups", "test", app]).contains("has passed"));
         in_app(&format!("echo third >>{DATA}/rows"));
 
         site.deploy(&shop(&image, is_named, "echo no such table >&2; false"));

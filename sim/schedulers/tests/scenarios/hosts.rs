@@ -36,3 +36,15 @@ fn an_operator_drains_rebalances_and_removes_hosts() {
     let probes = ["site.drained", "site.rebalanced", "site.master-removed"];
     reach("operator/hosts", 4, &probes);
 }
+
+#[test]
+fn backups_in_a_place_survive_damage_and_the_loss_of_all_hosts() {
+    let probes = [
+        "place.backup-deleted",
+        "place.damage-found",
+        "place.dump-loaded",
+        "place.tested",
+        "place.recovered",
+    ];
+    reach("operator/place", 4, &probes);
+}

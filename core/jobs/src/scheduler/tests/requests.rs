@@ -172,3 +172,25 @@ fn a_password_in_a_url_stays_out_of_the_tasks_id() {
     let expected = format!("{}--from postgresdbshop --to s3a@b", id(0, 0, "dump"));
     assert_eq!(tasks[0].as_str(), expected);
 }
+
+#[test]
+fn a_trial_cluster_starts_nothing_and_records_nothing() {
+    let mut bench = Bench::new();
+    bench.post(scheduled("report", "R/2026-01-01T00:01:00Z/PT1M"));
+    bench.post(manual("waiting"));
+    bench.run_now("waiting");
+    let saved = bench.entries.clone();
+    bench.config.is_trial = true;
+    bench.claims.clear();
+    bench.fail_over(3600);
+    for _ in 0..3 {
+        bench.wait(60);
+        assert_eq!(bench.offer(), []);
+    }
+    assert_eq!(
+        bench.request(Request::post(manual("new"))),
+        Err(Error::Trial)
+    );
+    assert_eq!(bench.jobs.why_waiting("report"), [Waiting::Trial]);
+    assert!(bench.entries == saved && bench.claims.is_empty());
+}

@@ -29,9 +29,9 @@ impl App {
         rules.backup();
         let has_command = self.backup.iter().any(crate::BackupPolicy::has_commands);
         let message = if has_command {
-            "must name the app that runs backup.command"
+            "must name the app that runs the backup's commands"
         } else {
-            "is only used with backup.command: remove it"
+            "is only used with the backup's command, restoreCommand or test: remove it"
         };
         let has_app = self.backup_app().is_some();
         rules.require(has_command == has_app, "/backup/app", message);

@@ -103,7 +103,8 @@ impl<'a> Planner<'a> {
             }
             Availability::Unknown | Availability::Available => return Ok(()),
         };
-        let advice = volumes.advice_on_other_backup(backup, into);
+        let advice = volumes.other_backup(backup, into);
+        let advice = advice.unwrap_or_else(|| "Its volume has no other available backup".into());
         let message = format!(
             "the backup {} ({}) cannot be read, because {why}. {advice}",
             backup.short_id(),

@@ -73,6 +73,12 @@ impl ClusterNetwork {
         Some(*subnet)
     }
 
+    /// The subnets of the hosts that have not polled in this term.
+    pub fn silent_hosts(&self) -> Vec<Subnet> {
+        let all = self.members.keys().copied();
+        all.filter(|one| !self.contacts.contains_key(one)).collect()
+    }
+
     /// Records a host's poll, and admits the host if it is new. Returns the agents whose record
     /// has changed, so that their tasks must be published again.
     pub fn on_poll(

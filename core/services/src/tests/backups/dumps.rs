@@ -227,6 +227,27 @@ fn a_test_makes_way_for_a_restore() {
 }
 
 #[test]
+fn a_requested_test_replaces_a_running_one_and_its_failure_advises_no_restore() {
+    let mut site = Site::with_dump(&tested());
+    site.work("", Some(Phase::Checking));
+    site.ask(BackupRequest::Make(path("/db")));
+    site.run(3);
+    let mut order = site.host.order(VolumeWork::Test(path("/db")));
+    order.start.id = tepui_core::procedure::ProcedureId::of(order.work.kind(), 1);
+    site.send(ProcedureRequest::Start(Arc::new(order)));
+    assert_eq!(site.work("load", None), ["load"]);
+    let end = site.procedures().pop().unwrap().end.unwrap();
+    assert!(end.text.contains("no such table"), "{end:?}");
+    assert!(!end.text.contains("--backup"), "{end:?}");
+
+    site.start_restore(RestoreSource::NewestBackup);
+    site.work("load", None);
+    let end = site.procedures().pop().unwrap().end.unwrap();
+    assert!(end.text.contains("If it proves damaged, `tepui"), "{end:?}");
+    site.assert_clean();
+}
+
+#[test]
 fn a_dump_never_becomes_the_volume() {
     let mut site = Site::with_dump(&dumping());
     let mut app = dumping();

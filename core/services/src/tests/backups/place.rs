@@ -64,6 +64,47 @@ fn after_damage_the_next_backup_goes_to_a_new_repository() {
 }
 
 #[test]
+fn a_restore_that_meets_damage_withdraws_the_backup_and_further_doubts_delay_no_verdict() {
+    let mut site = Site::with_place();
+    let id = Arc::clone(&site.listed()[0].label.id);
+    let order = site.host.order(VolumeWork::Restore {
+        app: path("/db"),
+        from: RestoreSource::NewestBackup,
+        agent: None,
+        replace: None,
+    });
+    let start = Request::Procedures(ProcedureRequest::Start(Arc::new(order)));
+    site.host.bench.request(start).unwrap();
+    site.run(5);
+    let transfer = site.host.bench.services.transfers().remove(0);
+    let damage = CopyFailure::Source("a blob is missing".into());
+    site.host.report_transfer(&transfer, Err(damage));
+    assert_eq!(site.states(), [Availability::Unknown]);
+
+    let damaged = Verification::Damaged("a blob is missing".into());
+    for (result, state) in [
+        (Verification::Good(9), Availability::Unknown),
+        (damaged, Availability::Damaged),
+    ] {
+        let polled = site
+            .host
+            .bench
+            .request(Request::Backups(BackupRequest::Poll));
+        let Ok(Reply::BackupJobs(jobs)) = polled else {
+            panic!("{polled:?}");
+        };
+        let serial = jobs.iter().find_map(|job| match job {
+            BackupJob::Verify { serial, .. } => Some(*serial),
+            _ => None,
+        });
+        site.ask(BackupRequest::Verify(Arc::clone(&id)));
+        let serial = serial.unwrap();
+        site.ask(BackupRequest::Verified { serial, result });
+        assert_eq!(site.states(), [state]);
+    }
+}
+
+#[test]
 fn a_place_that_is_down_is_reported_and_loses_nothing() {
     let mut site = Site::with_place();
     let before = site.listed();

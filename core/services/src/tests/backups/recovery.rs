@@ -62,6 +62,12 @@ fn volumes_are_restored_from_their_newest_backup_once_the_hosts_have_joined() {
         site.warning()
     );
 
+    let why = site.host.bench.why("/db");
+    assert!(
+        why.contains("`tepui backups`") && !why.contains("Bring"),
+        "{why}"
+    );
+
     site.storage.is_down = true;
     site.host.add("new-2");
     assert_eq!(site.run_recovery(20), []);
@@ -94,4 +100,40 @@ fn only_a_restored_cluster_recovers_and_never_a_volume_that_an_agent_has() {
     site.host.reconcile();
     assert_eq!(site.run_recovery(70), []);
     assert_eq!(site.host.bench.services.recovery(), None);
+}
+
+#[test]
+fn a_trial_cluster_restores_its_volumes_and_never_changes_the_place() {
+    let mut site = Site::with_place();
+    site.pass(HOUR);
+    let subscribe = || Request::Subscribe("http://balancer".into());
+    site.host.bench.request(subscribe()).unwrap();
+    let newest = Arc::clone(&site.listed()[0].label.id);
+    // This deletion is decided, but not done, when the state is saved.
+    site.ask(BackupRequest::Wipe(Arc::clone(&site.listed()[1].label.id)));
+    let before = format!("{:?}", site.storage);
+
+    site.host.bench.config.is_trial = true;
+    site.lose_everything(1);
+    site.host.add("new-1");
+    site.host.add("new-2");
+    assert_eq!(site.run_recovery(70), core::slice::from_ref(&newest));
+    (0..5).for_each(|_| site.pass(HOUR));
+    for request in [
+        Request::Backups(BackupRequest::Make(path("/db"))),
+        Request::Backups(BackupRequest::Wipe(newest)),
+        Request::Backups(BackupRequest::Place(PlaceRequest::SaveState)),
+        Request::Backups(BackupRequest::Place(PlaceRequest::Set(None))),
+        subscribe(),
+    ] {
+        let refusal = site.host.bench.request(request).unwrap_err();
+        assert!(refusal.to_string().starts_with("A trial cluster"));
+    }
+    assert_eq!(format!("{:?}", site.storage), before);
+    assert!(site.files.is_empty() && site.host.bench.services.callbacks().is_empty());
+    let warnings = site.host.bench.services.data_warnings();
+    assert!(
+        warnings.iter().all(|one| !one.is_about_backups),
+        "{warnings:?}"
+    );
 }

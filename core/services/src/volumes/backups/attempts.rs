@@ -49,17 +49,11 @@ impl Attempt {
     }
 }
 
-fn team_of(id: &PathId) -> Zone {
-    Zone::of_app(&id.shown())
-}
-
 /// The team of `id`, if its space for backups is limited because another team has backups too.
 fn limited_team(id: &PathId, apps: Apps<'_>) -> Option<Zone> {
-    let team = team_of(id);
+    let team = id.team();
     let is_limited = apps.config.defaults.has_0_4()
-        && apps
-            .with_backup_policy()
-            .any(|other| team_of(other) != team);
+        && apps.with_backup_policy().any(|other| other.team() != team);
     is_limited.then_some(team)
 }
 
@@ -140,13 +134,12 @@ impl Backups {
         if occupying().count() >= COPIES_MAX {
             return Some(format!("waits, because {COPIES_MAX} others are running"));
         }
-        let team = team_of(owner);
+        let team = owner.team();
         let commands = self
             .attempts
             .values()
             .filter(|one| one.copy.command.is_some());
-        if has_command && commands.filter(|one| team_of(&one.owner) == team).count() >= COMMANDS_MAX
-        {
+        if has_command && commands.filter(|one| one.owner.team() == team).count() >= COMMANDS_MAX {
             return Some(format!(
                 "waits, because {COMMANDS_MAX} backup commands of its group are running"
             ));

@@ -315,14 +315,10 @@ impl Volumes {
     fn poll_backups(&mut self, needed: &BTreeSet<Arc<str>>, turn: &mut Turn<'_>) -> Vec<BackupJob> {
         self.plan_listings(turn.now, turn.apps());
         self.update_schedules(turn);
-        self.backups.stop_outdated_attempts(turn.apps());
-        // During the search after a rescue, it is not known yet which volumes the apps use.
-        if turn.apps().is_reconciled && !self.is_searching() {
-            self.start_backups(turn);
-            self.expire_backups(needed, turn);
+        self.backups.plan_repository_listings(turn);
+        if !turn.apps().config.is_trial {
+            self.plan_backup_changes(needed, turn);
         }
-        self.plan_backup_deletions(turn);
-        self.backups.plan_place(needed, turn);
         self.backups.plan_verification(turn.now, turn.apps());
         self.update_backup_warnings(turn.now.wall, turn.apps());
         let backups = &self.backups;
@@ -335,6 +331,18 @@ impl Volumes {
             jobs.push(BackupJob::Delete(Arc::clone(&backups.records[id].backup)));
         }
         jobs
+    }
+
+    /// Plans all work that makes or deletes a backup.
+    fn plan_backup_changes(&mut self, needed: &BTreeSet<Arc<str>>, turn: &mut Turn<'_>) {
+        self.backups.stop_outdated_attempts(turn.apps());
+        // During the search after a rescue, it is not known yet which volumes the apps use.
+        if turn.apps().is_reconciled && !self.is_searching() {
+            self.start_backups(turn);
+            self.expire_backups(needed, turn);
+        }
+        self.plan_backup_deletions(turn);
+        self.backups.plan_place(needed, turn);
     }
 
     /// Formats the stored state, as a part of [`crate::Services::lasting_state`].

@@ -258,7 +258,6 @@ impl Backups {
         if self.place.is_none() {
             return;
         }
-        self.plan_repository_listings(turn);
         self.plan_forgetting(needed, turn);
         let now = turn.now;
         let is_due = |place: &Place| place.saving.is_none() && place.due <= now.mono;
@@ -356,7 +355,8 @@ impl Volumes {
         Some(PlaceView {
             url: Arc::clone(&record.url),
             state_saved_at: record.state_saved_at,
-            is_saving: record.is_requested,
+            is_saving: record.is_requested && !apps.config.is_trial,
+            is_read_only: apps.config.is_trial,
             failure: record.failure.as_ref().map(|failure| failure.last.clone()),
             unscheduled,
         })

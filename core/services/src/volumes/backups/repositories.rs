@@ -207,6 +207,9 @@ impl Backups {
     }
 
     pub(super) fn plan_repository_listings(&mut self, turn: &Turn<'_>) {
+        if self.place.is_none() {
+            return;
+        }
         let apps = turn.apps();
         // An app without records can have backups: after a restore, or if it was defined again.
         let with_volumes = apps.services.iter().filter(|(_, service)| {

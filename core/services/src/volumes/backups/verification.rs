@@ -32,6 +32,9 @@ struct FailedReads {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Verifier {
     job: Option<BackupJob>,
+    /// Whether the backup was doubted after that reading had begun. The reading may have passed a
+    /// part before it was damaged, so only its verdict "damaged" counts.
+    is_outdated: bool,
     /// The backups that are read next, beyond the bound.
     requested: BTreeSet<Arc<str>>,
     failed: BTreeMap<Arc<str>, FailedReads>,
@@ -100,10 +103,25 @@ impl Backups {
     /// Has a backup read at once, if it exists.
     pub(in crate::volumes) fn doubt(&mut self, id: &str) {
         if let Some((id, _)) = self.records.get_key_value(id) {
-            // A reading in progress may have passed the damaged part before it was damaged.
-            self.verifier.forget(id);
-            self.verifier.requested.insert(Arc::clone(id));
+            let verifier = &mut self.verifier;
+            // A reading in progress continues. Otherwise repeated failures would prevent a verdict.
+            verifier.is_outdated |= verifier
+                .reading()
+                .is_some_and(|(one, _)| one.label.id == *id);
+            verifier.failed.remove(id);
+            verifier.requested.insert(Arc::clone(id));
         }
+    }
+
+    /// Has a backup read at once, and does not list it as available until then.
+    pub(in crate::volumes) fn suspect(&mut self, id: &str, turn: &mut Turn<'_>) {
+        let is_trusted = |one: &BackupRecord| {
+            matches!(one.condition, Condition::Unread | Condition::Verified(_))
+        };
+        if self.records.get(id).is_some_and(is_trusted) {
+            self.update(id, turn.step, |one| one.condition = Condition::Suspect);
+        }
+        self.doubt(id);
     }
 
     /// Handles [`crate::BackupRequest::Verify`].
@@ -165,6 +183,7 @@ impl Backups {
         };
         let Some(agent) = agent else { return };
         let serial = self.next_serial();
+        self.verifier.is_outdated = false;
         self.verifier.job = Some(BackupJob::Verify {
             agent,
             backup,
@@ -181,6 +200,9 @@ impl Backups {
         let id = &backup.label.id;
         let verifier = &mut self.verifier;
         verifier.job = None;
+        if verifier.is_outdated && !matches!(result, Verification::Damaged(_)) {
+            return;
+        }
         let is_routine = !verifier.requested.remove(id);
         let failures = verifier.failed.remove(id).map_or(0, |failed| failed.count);
         let bytes = match result {

@@ -146,9 +146,6 @@ impl Volumes {
         key: &str,
         apps: Apps<'_>,
     ) -> Option<String> {
-        if self.is_recovering(key) {
-            return Some("The cluster restores it from its backup: see `tepui backups`.".into());
-        }
         let backup = self.backup_for_restore(id, key, apps)?;
         let id = id.shown();
         let location = backup.location();
@@ -161,20 +158,17 @@ impl Volumes {
     }
 
     /// Says how to restore into `into` from the newest other backup of the same volume.
-    pub fn advice_on_other_backup(&self, backup: &Backup, into: &PathId) -> String {
+    pub fn other_backup(&self, backup: &Backup, into: &PathId) -> Option<String> {
         let others = self.backups.of_volume(&backup.label.volume).filter(|one| {
             one.label.id != backup.label.id && self.availability(one) == Availability::Available
         });
-        let Some(other) = Backup::newest(others) else {
-            return String::from("Its volume has no other available backup");
-        };
-        let id = other.short_id();
-        format!(
-            "The newest available one is {id} ({}): `tepui volumes restore {} --backup {id}` \
-             restores it",
-            Version(other.label.taken_at),
-            into.shown()
-        )
+        let other = Backup::newest(others)?;
+        Some(format!(
+            "`tepui volumes restore {} --backup {}` restores the one of {}",
+            into.shown(),
+            other.short_id(),
+            Version(other.label.taken_at)
+        ))
     }
 
     /// Why a backup is damaged.

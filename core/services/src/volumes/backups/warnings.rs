@@ -57,7 +57,7 @@ impl Volumes {
         let mut others = BTreeMap::new();
         let records = self.backups.records.values();
         let stored = records.filter_map(|record| self.warning_about_stored(record));
-        for warning in stored.chain(self.warnings_about_place(now)) {
+        for warning in stored.chain(self.warnings_about_place(now, apps)) {
             others.entry(warning.app.clone()).or_insert(warning);
         }
         self.backups.other_warnings = others;
@@ -95,7 +95,7 @@ impl Volumes {
         Some(warning(backup.app.clone(), since, text))
     }
 
-    fn warnings_about_place(&self, now: Wall) -> Vec<DataWarning> {
+    fn warnings_about_place(&self, now: Wall, apps: Apps<'_>) -> Vec<DataWarning> {
         let Some(place) = &self.backups.place else {
             return Vec::new();
         };
@@ -109,7 +109,9 @@ impl Volumes {
         {
             // The repositories of the volumes fail for the same reason.
             let why = failure.last.why.trim_end_matches('.');
-            let text = format!("{saved}, because {why}. `tepui backups save` tries again.");
+            let text = format!(
+                "{saved}. It cannot be saved, because {why}. `tepui backups save` tries again."
+            );
             return Vec::from([warning(PathId::root(), failure.since, text)]);
         }
         let mut warnings = Vec::new();
@@ -118,7 +120,7 @@ impl Volumes {
             .unwrap_or(record.since)
             .max(record.since);
         let limit = STATE_EVERY * 4;
-        if elapsed(reference, now) > limit {
+        if elapsed(reference, now) > limit && !apps.config.is_trial {
             let text = format!("{saved}. `tepui backups save` tries again.");
             warnings.push(warning(PathId::root(), after(reference, limit), text));
         }
@@ -138,7 +140,7 @@ impl Volumes {
         apps: Apps<'_>,
     ) -> Option<DataWarning> {
         let app = PathId::of_volume(key)?;
-        let policy = apps.backup_policy(&app)?;
+        let policy = apps.backup_policy(&app).filter(|_| !apps.config.is_trial)?;
         // A stopped instance writes nothing, and one that cannot start is reported for that.
         if app.is_named_volume() {
             if !apps.is_in_use(&app) {

@@ -162,6 +162,13 @@ impl Groups {
         }
     }
 
+    /// The parent of all containers in cgroup v2, if the host has that.
+    #[must_use]
+    pub fn parent_in_2(&self) -> Option<PathBuf> {
+        let tracker = self.directories.first().filter(|_| self.is_tracked_by_2());
+        tracker.map(|directory| directory.path.clone())
+    }
+
     fn is_tracked_by_2(&self) -> bool {
         let tracker = self.directories.first();
         tracker.is_some_and(|directory| directory.version == Version::Two)

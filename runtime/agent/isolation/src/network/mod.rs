@@ -40,6 +40,7 @@ mod traffic;
 
 pub use attached::{Attached, Dns, Interface};
 pub use clients::{AddressRange, InvalidRange};
+pub use config::BRIDGE_DEVICE;
 pub use error::Error;
 pub use etc::{EtcFiles, host_dns, host_name_servers};
 pub use exposure::{OpenPort, UnreadableRules, open_ports};

@@ -76,10 +76,12 @@ impl Destination {
         let mut dump = DumpGuard::prepare(agent, &ordered).await.map_err(failed)?;
         let staged = on_thread(move || {
             let _permit = permit;
-            stage(&[location])?.hand_over(dump.get_mut())?;
-            Ok(dump)
+            stage(&[location])
         });
-        let dump = staged.await.map_err(|_| ending())?;
+        let staged = staged.await.map_err(|_| ending())?;
+        // The first thread may have its own mounts, from which nothing can move into the sandbox.
+        let handed = on_thread(move || staged?.hand_over(dump.get_mut()).map(|()| dump));
+        let dump = handed.await.map_err(|_| ending())?;
         let dump = dump.map_err(|error| staging_failure(&error))?;
         ordered.run(agent, vec![id], Some(dump)).await.map(drop)
     }

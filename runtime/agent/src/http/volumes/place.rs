@@ -91,6 +91,10 @@ pub(super) async fn work(
     // The order can name any directory of this host as the place.
     caller.require(Action::Administer, &Object::CLUSTER)?;
     let Order { access, work } = read_json(&agent, body).await?;
+    if tepui_http::secure::is_trial() && matches!(work, Work::Store { .. } | Work::Forget { .. }) {
+        let why = "a trial cluster only reads backups";
+        return Err(text(StatusCode::FORBIDDEN, why));
+    }
     let repository = excerpt(&access.repository);
     let (stop, _connected) = StopFlag::guarded();
     let runner = Runner {

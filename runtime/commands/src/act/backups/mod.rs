@@ -7,7 +7,6 @@ use super::Consent;
 use super::operations::follow::{Agents, Follower, new_id};
 use super::service::{Service, absolute, after, consents, done, failed, until};
 use super::volumes::backups::Backups;
-use super::volumes::named::{APP, VOLUME};
 use crate::contexts::To;
 use crate::failure::Failure;
 use crate::session::{Session, encoded};
@@ -19,7 +18,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 use storage::{InvalidStorage, StorageFlags};
 use tepui_api::act::Preview;
-use tepui_api::schedulers::storage::BackupPlace;
+use tepui_api::schedulers::storage::{BackupPlace, Listed};
 use tepui_core::procedure::Kind;
 
 const PATH: &str = "/v2/backup-place";
@@ -182,6 +181,7 @@ fn enable(
     }
     if flags.take_over {
         effects.push("Another cluster that uses this place stops making backups.".into());
+        effects.push("`tepui init --restore` then restores this cluster's state.".into());
     }
     let mut key = None;
     match &flags.recovery_key_file {
@@ -197,6 +197,10 @@ fn enable(
                 key = Some(storage::read_recovery_key(path)?);
             } else if !flags.consent.dry_run {
                 key = Some(storage::create_recovery_key(path)?);
+                session.hint(format_args!(
+                    "Wrote a new recovery key to {}.",
+                    path.display()
+                ));
             }
             effects.push(format!(
                 "The recovery key is in {}. Without it, nothing can be restored after a total \
@@ -264,22 +268,15 @@ fn disable(
 }
 
 fn test(session: &mut Session<'_, '_>, service: &mut Service, name: &str) -> Result<(), Failure> {
-    let given = [APP, VOLUME]
-        .into_iter()
-        .find_map(|prefix| Some((prefix, name.strip_prefix(prefix)?)));
-    let name = absolute(given.map_or(name, |(_, rest)| rest));
-    let is_named = match given {
-        Some((prefix, _)) => prefix == VOLUME,
-        None => {
-            let mut all = Backups::read(session, service)?
-                .merged()
-                .backups
-                .into_iter();
-            all.any(|one| one.volume.as_ref() == Some(&name))
-        }
-    };
+    let listed: Listed = service.get(session, "/v2/volumes")?;
+    let meaning = Backups::read(session, service)?.meaning(name, &listed)?;
+    let name = absolute(meaning.only()?);
     let id = new_id(Kind::TestRestore);
-    let key = if is_named { "volume" } else { "appId" };
+    let key = if meaning.is_named() {
+        "volume"
+    } else {
+        "appId"
+    };
     let body = json!({ "id": id.as_str(), "kind": Kind::TestRestore.name(), key: name });
     let mut follower = Follower::owning(session, &id, Some(&service.framework_id), Agents::Leave);
     service.call(session, "POST", "/v2/operations", &body)?;

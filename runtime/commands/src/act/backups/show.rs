@@ -12,7 +12,7 @@ use tepui_api::time::{Moment, span};
 use tepui_security::api::some_of;
 
 pub(super) fn hint_at_unscheduled(session: &mut Session<'_, '_>, place: &BackupPlace) {
-    if !place.unscheduled.is_empty() {
+    if !place.unscheduled.is_empty() && !place.read_only {
         let text = format!(
             "No schedule backs up {}: add `backup: daily`.",
             some_of(&place.unscheduled)
@@ -96,7 +96,10 @@ pub(super) fn write(
     };
     let all = Backups::read(session, service)?.merged();
     let mut lines = recovery(place);
-    lines.push(format!("Backups go to {url}."));
+    lines.push(match place.read_only {
+        true => format!("This trial cluster only reads the backups in {url}."),
+        false => format!("Backups go to {url}."),
+    });
     let failure = place.failure.iter();
     lines.extend(failure.map(|why| format!("The cluster's state cannot be saved, because {why}.")));
     for status in &all.volumes {

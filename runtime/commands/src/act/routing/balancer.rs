@@ -3,7 +3,7 @@
 use super::{HostWait, alerts, consents_to_addition, failed_with, preview, read, refuse_older};
 use super::{write_json, write_problems, write_table};
 use crate::act::Consent;
-use crate::act::agents::named_as_target;
+use crate::act::agents::{host_names, named_as_target};
 use crate::act::service::{Service, advised, after, consents, done, failed, until};
 use crate::contexts::To;
 use crate::failure::Failure;
@@ -155,9 +155,10 @@ fn list(session: &mut Session<'_, '_>, all: &Balancers, as_json: bool) -> Result
             "No host is marked as a load balancer. Mark one with: tepui balancer add HOST"
         ));
     } else {
+        let names = host_names(session);
         let rows = all.hosts.iter().map(|host| {
             [
-                Cell::from(&host.name),
+                Cell::from(names.get(&host.name).unwrap_or(&host.name)),
                 state(host),
                 Cell::from(host.addresses()),
                 Cell::from(host.http_port.to_string()),

@@ -3,6 +3,7 @@
 use super::{HostWait, consents_to_addition, failed_with, preview, read, refuse_older};
 use super::{write_json, write_problems, write_table};
 use crate::act::Consent;
+use crate::act::agents::{host_names, names_of_hosts};
 use crate::act::service::{Service, advised, after, consents, done, failed, until};
 use crate::contexts::To;
 use crate::failure::Failure;
@@ -146,7 +147,11 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
             if !consents(session, &preview, *consent)? {
                 return Ok(());
             }
-            let path = format!("{PATH}/hosts/{}", encoded(host));
+            let names = names_of_hosts(session);
+            let mut all = network.hosts.iter();
+            let named = all.find(|one| names.get(&one.agent_id) == Some(host));
+            let key = named.map_or(host, |one| &one.subnet);
+            let path = format!("{PATH}/hosts/{}", encoded(key));
             service.call(session, "DELETE", &path, &Value::Null)?;
             let text = format!("Took {host} off the cluster network.");
             done(session, *consent, &text)
@@ -167,6 +172,7 @@ fn show(session: &mut Session<'_, '_>, network: &Network) -> Result<(), Failure>
     ))?;
     write_problems(session, &network.problems)?;
     session.say(format_args!(""))?;
+    let names = host_names(session);
     let hosts = network.hosts.iter().map(|host| {
         let state = match (host.polling, &host.problem) {
             (false, _) => Cell::new("not reporting", Tone::Unseen),
@@ -174,7 +180,7 @@ fn show(session: &mut Session<'_, '_>, network: &Network) -> Result<(), Failure>
             (true, None) => Cell::from("joined"),
         };
         [
-            Cell::from(&host.name),
+            Cell::from(names.get(&host.agent_id).unwrap_or(&host.name)),
             state,
             Cell::from(&host.address),
             Cell::from(&host.subnet),

@@ -243,7 +243,8 @@ pub fn list(
     }
     for backup in &backups {
         let problem = backup.problem.iter();
-        notes.extend(problem.map(|why| format!("Cannot read {}: {why}", backup.short_id())));
+        let id = backup.short_id();
+        notes.extend(problem.map(|why| format!("The last reading of {id} has failed: {why}")));
     }
     for text in &notes {
         session.hint(format_args!("{}", session.shown(text)));

@@ -6,22 +6,20 @@ pub(super) mod named;
 mod transfer;
 
 use super::Consent;
+use super::agents::host_names;
 use super::service::{Service, absolute};
 use crate::contexts::To;
 use crate::failure::Failure;
 use crate::find::short;
-use crate::list::{ListRequest, first, span};
+use crate::list::span;
 use crate::session::Session;
 use crate::table::{Cell, Head, Table};
 use crate::text::{Tone, clock, command, json_line, mib};
 use clap::{Args, Subcommand};
 use named::Meaning;
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
-use tepui_api::query::LIMIT_MAX;
 use tepui_api::schedulers::storage::{Listed, Volume};
-use tepui_api::view::AgentRow;
 
 /// Flags of `tepui volumes`.
 #[derive(Clone, Debug, Args)]
@@ -166,19 +164,6 @@ struct Steps {
     force: bool,
     #[command(flatten)]
     consent: Consent,
-}
-
-/// The names of hosts by the ids of their agents, for a table on a terminal. Scripts get addresses,
-/// and so does a user who may not list the agents.
-fn host_names(session: &mut Session<'_, '_>) -> BTreeMap<String, String> {
-    if session.around.screen.is_none() {
-        return BTreeMap::new();
-    }
-    // A replaced host has passed its name on.
-    let asked = ListRequest::first("-state:gone", LIMIT_MAX);
-    let (agents, _) = first::<AgentRow>(session, "agents", &asked).unwrap_or_default();
-    let named = |agent: AgentRow| Some((agent.agent_id.to_string(), agent.name?.to_string()));
-    agents.into_iter().filter_map(named).collect()
 }
 
 /// The total usage of the volume's paths, and how full the fullest is, as in `39M (8%)`.

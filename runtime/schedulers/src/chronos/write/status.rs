@@ -134,6 +134,7 @@ pub fn between(status: &JobStatus, range: Range<Wall>, most: usize) -> Option<ap
 fn wait(waiting: &Waiting) -> api::Waiting {
     let reason = match waiting {
         Waiting::Disabled => "disabled",
+        Waiting::Trial => "trial",
         Waiting::UsedUp => "usedUp",
         Waiting::Request => "request",
         Waiting::DueTime(_) => "dueTime",

@@ -46,7 +46,10 @@ pub async fn make(
     };
     let (status, body) = sent
         .map_err(|_| AgentError::no_response())?
-        .map_err(other)?;
+        .map_err(|error| AgentError {
+            kind: AgentErrorKind::Other,
+            why: format!("the agent does not respond ({error})"),
+        })?;
     if status == StatusCode::OK {
         return decode(&call.request, &body).map_err(other);
     }

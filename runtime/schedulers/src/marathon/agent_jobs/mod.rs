@@ -160,9 +160,12 @@ impl Driver {
                     expired,
                     repositories,
                 } => {
-                    let master = self.instance.status().master;
+                    let statuses = self.instance.statuses();
                     let saved = async move {
-                        place::save_state(master.as_deref(), &expired, &repositories).await
+                        let saved = place::save_state(statuses, &expired, &repositories).await;
+                        saved.inspect_err(|error| {
+                            tracing::warn!("cannot save the cluster's state: {:?}", error.why);
+                        })
                     };
                     self.calls.push((id, self.running.spawn_boxed(saved)));
                 }

@@ -1,6 +1,7 @@
 //! The calls to the leading master about the place for backups, and the orders for agents there.
 
 use super::calls::{command_of, filling_query, volumes_query};
+use crate::instance::Status;
 use axum::http::StatusCode;
 use http_body_util::{BodyExt, Limited};
 use serde::Serialize;
@@ -15,6 +16,7 @@ use tepui_services::{
     AgentError, AgentErrorKind, AgentResponse, BackupContents, BackupLabel, PlaceWork, Repository,
     SavedState, StoredSnapshot,
 };
+use tokio::sync::watch;
 
 const ACCESS_TIMEOUT: Duration = Duration::from_secs(10);
 const SAVE_TIMEOUT: Duration = Duration::from_secs(1800);
@@ -73,7 +75,7 @@ async fn post(master: Option<&str>, path: &str, body: &[u8]) -> Result<Vec<u8>, 
 }
 
 pub(super) async fn save_state(
-    master: Option<&str>,
+    mut statuses: watch::Receiver<Status>,
     expired: &[Arc<str>],
     repositories: &[Repository],
 ) -> Result<AgentResponse, AgentError> {
@@ -81,7 +83,13 @@ pub(super) async fn save_state(
         repositories: repositories.iter().map(Repository::name).collect(),
         expired: expired.iter().map(ToString::to_string).collect(),
     };
-    let states: Vec<Saved> = call_master(master, api::SAVE, &save, SAVE_TIMEOUT).await?;
+    let master = statuses.borrow().master.clone();
+    let replaced = async { drop(statuses.wait_for(|now| now.master != master).await) };
+    let states: Vec<Saved> = tokio::select! {
+        saved = call_master(master.as_deref(), api::SAVE, &save, SAVE_TIMEOUT) => saved?,
+        // A host that has lost power does not close its connections.
+        () = replaced => return Err(other("the leading master has changed")),
+    };
     let states = states.into_iter().map(|one| SavedState {
         id: one.id.into(),
         taken_at: Wall(one.taken_at),

@@ -83,6 +83,10 @@ pub async fn show(call: &Call) -> Answer {
 
 pub async fn enable(call: &Call) -> Answer {
     call.require_cluster_change("enable ACME")?;
+    if tepui_http::secure::is_trial() {
+        let message = "A trial cluster orders no certificates.";
+        return Err(Error::new(StatusCode::UNPROCESSABLE_ENTITY, message));
+    }
     let enrollment = call.body(read_enrollment).await?;
     let acme = call.api.acme.enable(enrollment).await.map_err(refusal)?;
     let done = format!("enable ACME, and agree to the terms of {}", acme.directory);

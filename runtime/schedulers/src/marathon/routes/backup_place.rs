@@ -152,7 +152,7 @@ pub async fn continue_recovery(call: &Call) -> Answer {
 
 /// Starts a tokio task that reports the agents to the scheduler when that has restores to start by
 /// itself: those of all volumes, or a test.
-pub fn advance_recoveries(instance: &Instance<Services>) {
+pub fn start_due_restores(instance: &Instance<Services>) {
     let instance = instance.clone();
     tepui_spawn::spawn(async move {
         let mut activity = instance.activity(Duration::from_secs(2));

@@ -87,7 +87,7 @@ pub fn router(
         settings,
         started: Instant::now(),
     });
-    backup_place::advance_recoveries(&api.instance);
+    backup_place::start_due_restores(&api.instance);
     api.settings.usage.start(&api.instance, api.volumes.clone());
     let on_leader = Router::new()
         .fallback(on_leader)

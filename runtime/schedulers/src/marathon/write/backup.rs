@@ -74,6 +74,7 @@ pub fn place(place: PlaceView, recovery: Option<RecoveryView>) -> storage::Backu
         url: Some(place.url.to_string()),
         state_saved_at: place.state_saved_at.map(Into::into),
         saving: place.is_saving,
+        read_only: place.is_read_only,
         failure: place.failure.map(|failure| failure.why),
         unscheduled: place.unscheduled.iter().map(PathId::shown).collect(),
         missing_hosts,

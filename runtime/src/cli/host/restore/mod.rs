@@ -51,6 +51,10 @@ pub(super) struct RestoreFlags {
     /// An earlier state to restore, as the ID of its snapshot [default: the newest].
     #[arg(long, value_name = "ID", requires = "restore")]
     snapshot: Option<String>,
+    /// Restore into a trial cluster, beside the real one. Its containers cannot connect to the
+    /// outside, and it runs no jobs, orders no certificates and never changes the place.
+    #[arg(long, requires = "restore")]
+    trial: bool,
     /// Only show how old each part is.
     #[arg(long, requires = "restore")]
     dry_run: bool,
@@ -72,6 +76,7 @@ pub(super) struct NewHost<'a> {
 pub(super) struct Restored {
     pub masters: u32,
     agents: u32,
+    is_trial: bool,
 }
 
 /// A state from the place.
@@ -133,6 +138,10 @@ pub(super) fn run(
     place: Place,
     mut host: NewHost<'_>,
 ) -> Result<Option<Restored>, Failure> {
+    if flags.trial && !flags.dry_run {
+        let unfit = |why| failed(format!("this host cannot run a trial cluster: {why}"));
+        tepui_host_network::Fence::check_host().map_err(unfit)?;
+    }
     let key_file = flags.recovery_key_file.as_ref().expect("clap requires it");
     let key = read_recovery_key(key_file).map_err(Failure::usage)?;
     // The state has keys, so it is unpacked where the host keeps its own.
@@ -147,10 +156,11 @@ pub(super) fn run(
     let masters = hosts.filter(|one| one.master.is_some() && one.revoked.is_none());
     let restored = Restored {
         masters: masters.count() as u32,
+        is_trial: flags.trial,
         agents: flags.agents.unwrap_or(registry.admitted().len() as u32),
     };
     let parts = preview::Parts::read(registry, &place, &key, scratch.path())?;
-    parts.print(&loaded.saved, registry);
+    parts.print(&loaded.saved, registry, flags.trial);
     if flags.dry_run {
         return Ok(None);
     }
@@ -174,7 +184,7 @@ pub(super) fn run(
         recovery_key: key.reveal(),
         claim: loaded.claim,
     };
-    let token = adopt_state(&mut loaded, &stored, &security, &host)?;
+    let token = adopt_state(&mut loaded, &stored, &security, &host, flags.trial)?;
     let master = Member {
         id: 1,
         address: init::address(&host.config),
@@ -200,6 +210,7 @@ fn adopt_state(
     stored: &Stored,
     security: &Directory,
     host: &NewHost<'_>,
+    is_trial: bool,
 ) -> Result<String, Failure> {
     let incomplete = || failed("the saved state lacks a cluster key");
     for text in &loaded.contents.keys {
@@ -211,6 +222,7 @@ fn adopt_state(
         address: &init::address(&host.config),
         names: &host.setup.names(&host.config),
         lifetime: init::certificate_lifetime(&host.config),
+        is_trial,
     };
     let (token, mut changes) = directory::found_again(security, access, &first).map_err(failed)?;
     let current = security.cluster_key(access.key.ok_or_else(incomplete)?);
@@ -229,8 +241,9 @@ fn adopt_state(
 
 impl Restored {
     pub(super) fn next_steps(self, address: &str, for_masters: &str, for_agents: &str) -> String {
-        let mut text = String::from("This host runs the restored cluster.\n\n");
-        if self.masters > 1 {
+        let kind = if self.is_trial { "trial" } else { "restored" };
+        let mut text = format!("This host runs the {kind} cluster.\n\n");
+        if self.masters > 1 && !self.is_trial {
             text += &format!(
                 "The cluster had {} masters. Run this on {}, within a day:\n\n  \
                  tepui join {address} {for_masters}\n\n",

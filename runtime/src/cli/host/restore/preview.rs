@@ -90,7 +90,7 @@ impl Parts {
         })
     }
 
-    pub(super) fn print(&self, saved: &Saved, registry: &Registry) {
+    pub(super) fn print(&self, saved: &Saved, registry: &Registry, is_trial: bool) {
         let mut rows = vec![("Definitions, secrets and users", age(saved.taken_at))];
         for (name, newest) in &self.volumes {
             rows.push(match newest {
@@ -108,12 +108,16 @@ impl Parts {
         for (name, age) in rows {
             text += &format!("  {name:width$}  {age}\n");
         }
-        text += &format!(
-            "It had {}. All earlier hosts are revoked, so switch off any that still run.\n\
-             It takes over the place for its backups, runs its jobs, and orders certificates.",
-            counted(&registry.admitted().len(), "agent")
-        );
-        print(text);
+        let effects = if is_trial {
+            "It is a trial: its containers cannot connect to the outside.\n\
+             It only reads the place, runs no jobs, and orders no certificates."
+        } else {
+            "All earlier hosts are revoked, so switch off any that still run.\n\
+             It takes over the place for its backups, runs its jobs, and orders certificates. To \
+             rehearse instead, add --trial."
+        };
+        let agents = counted(&registry.admitted().len(), "agent");
+        print(format_args!("{text}It had {agents}. {effects}"));
     }
 }
 

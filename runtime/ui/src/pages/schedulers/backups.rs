@@ -98,8 +98,9 @@ impl BackupList {
 }
 
 impl Links<'_> {
-    pub(super) fn of_backups(&self, list: &BackupList) -> Vec<Button> {
-        let parameters = list.parameters("back-up");
+    pub(super) fn of_backups(&self, list: &BackupList, app: &str) -> Vec<Button> {
+        let mut parameters = list.parameters("back-up");
+        parameters.push(("mounted_by", app));
         vec![self.button(
             "Back up now…",
             Verb::UpdateApps,

@@ -48,6 +48,12 @@ impl Rescuable {
         &self.entries
     }
 
+    /// The rules describe copies on other hosts, and not those in a place.
+    fn has_rules_for_backups(&self) -> bool {
+        let has_place = |services: &Services| services.backup_place().is_some();
+        self.backup_verdict.is_ok() && !self.services.as_ref().is_some_and(has_place)
+    }
+
     /// Restores a scheduler from the stored entries, and describes how it differs from the live
     /// scheduler. `None` if there is no difference.
     pub fn unstored(&self, now: Now) -> Option<String> {
@@ -118,7 +124,7 @@ impl Replicated for Rescuable {
 
     fn on_request(&mut self, now: Now, input: Input, step: &mut Step<Output>) -> Option<Answer> {
         let answer = match input {
-            Input::Request(Request::Backups(request)) if self.backup_verdict.is_ok() => {
+            Input::Request(Request::Backups(request)) if self.has_rules_for_backups() => {
                 let services = self.services.as_mut()?;
                 let before = Lists::before(services, now, &request);
                 let answer = services.on_request(now, Request::Backups(request.clone()), step);

@@ -179,6 +179,7 @@ impl Updater {
         let id = Arc::from(leader.id.0.to_string());
         model::About {
             is_secure: self.is_secure(),
+            is_trial: tepui_http::secure::is_trial(),
             ca_expires: self.master.security.ca_expires(),
             name: Arc::from(about.cluster.as_str()),
             colour: Arc::from(""),

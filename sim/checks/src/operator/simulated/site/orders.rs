@@ -1,5 +1,6 @@
 //! Turns the operator's orders into requests to the scheduler and to the masters.
 
+use super::super::observe::agent_reports;
 use super::super::orders::{agent_id, intervention};
 use super::super::rescuable::Input;
 use super::tracked::{Tracked, Trouble};
@@ -14,17 +15,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::access::{self, Bytes, HostId, Rights};
-use tepui_core::ids::{AgentId, MasterId, TaskId};
+use tepui_core::ids::{MasterId, TaskId};
 use tepui_core::message::operator::Request as MasterRequest;
 use tepui_core::procedure::{ProcedureId, Start};
 use tepui_core::time::Wall;
 use tepui_services::{
-    AgentReport, BackupRequest, Change, ConvertedVolume, DeploymentId, Mode, Presence,
-    ProcedureOrder, ProcedureRequest, Request, RestoreSource, Selection, UnusedResources,
-    VolumeWork,
+    AgentReport, BackupRequest, Change, ConvertedVolume, DeploymentId, Mode, ProcedureOrder,
+    ProcedureRequest, Request, RestoreSource, Selection, UnusedResources, VolumeWork,
 };
 use tepui_sim::replicated::Intervention;
-use tepui_workload::Agent;
 
 pub(super) const AUTHOR: &str = "ann";
 /// Shorter than [`LONG_TIMEOUT`], so that the deadline does not hide a lost limit of a wait.
@@ -395,7 +394,7 @@ impl SiteOperator {
             }
             Work::Drain { .. } | Work::Rebalance { .. } | Work::RemoveHost { .. } => return None,
         };
-        let mut agents = self.agent_reports(cx, one)?;
+        let mut agents = SiteOperator::reports_for(cx, one)?;
         if !work.chooses_agent() {
             // The real driver describes only these agents.
             let wanted = services(cx)?.agents_to_plan(&work);
@@ -415,10 +414,8 @@ impl SiteOperator {
         Some(Request::Procedures(start))
     }
 
-    /// What the leading master says about its connected agents.
-    fn agent_reports(&self, cx: &Context<'_>, one: &Tracked) -> Option<Vec<AgentReport>> {
-        let leading = cx.leading()?;
-        let admitted = cx.leading_master()?.registry().admitted();
+    /// The reports for an operation, which lack resources if that is its trouble.
+    fn reports_for(cx: &Context<'_>, one: &Tracked) -> Option<Vec<AgentReport>> {
         let unless = |is_lacking: bool| if is_lacking { 0 } else { 1 << 40 };
         let is_busy = one.trouble == Trouble::Busy;
         let unused = UnusedResources {
@@ -427,33 +424,7 @@ impl SiteOperator {
             disk: unless(one.trouble == Trouble::Cramped),
             gpus: 0,
         };
-        let mut reports = Vec::new();
-        for (id, is_connected) in leading.known_agents() {
-            let Some(admission) = admitted.get(id) else {
-                continue;
-            };
-            let (presence, state) = match leading.operator_state().marks.contains_key(id) {
-                _ if !is_connected => (Presence::Absent, "disconnected"),
-                true => (Presence::Inactive, "deactivated"),
-                false => (Presence::InUse, "in use"),
-            };
-            let agent = Agent {
-                id: AgentId::clone(id),
-                hostname: admission.info.hostname.clone(),
-                port: admission.info.port,
-                attributes: Vec::new(),
-                domain: None,
-                is_remote: false,
-            };
-            reports.push(AgentReport {
-                name: agent.hostname.clone(),
-                agent: Arc::new(agent),
-                presence,
-                state: state.into(),
-                unused,
-            });
-        }
-        Some(reports)
+        agent_reports(cx, unused)
     }
 
     /// Plays the client of an upload.
