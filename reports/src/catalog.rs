@@ -81,6 +81,11 @@ pub(crate) const REPORTS: &[Entry] = &[
         5,
         &[Script("reports/queue-cost/queue_cost.py")],
     ),
+    entry(
+        "backup-cost",
+        12,
+        &[Script("reports/backup-cost/backup_cost.py")],
+    ),
 ];
 
 /// Reports that are part of a published one, and are generated only if they are named.
@@ -139,6 +144,7 @@ pub(crate) fn own_inputs(report: &str) -> &'static [&'static str] {
             "runtime/tests/trials/network",
             "runtime/tests/trials/registry.sh",
         ],
+        "backup-cost" => &["reports/backup-cost", "reports/nomad"],
         "docker" => &["reports/docker", "reports/nomad"],
         "nomad" => &["reports/nomad"],
         "queue-cost" => &["reports/nomad", "reports/queue-cost"],

@@ -43,7 +43,7 @@ fn the_sources_of_a_report_affect_only_the_reports_that_use_them() {
     );
     assert_eq!(
         affected("reports/nomad/systems.py"),
-        "docker, nomad, queue-cost"
+        "backup-cost, docker, nomad, queue-cost"
     );
     assert_eq!(
         affected("runtime/tests/trials/hosts.sh"),
