@@ -32,7 +32,11 @@ pub(super) fn names_of_hosts(session: &mut Session<'_, '_>) -> BTreeMap<String, 
     for agent in agents {
         if let Some(name) = &agent.name {
             names.insert(agent.agent_id.to_string(), name.to_string());
-            names.insert(agent.hostname.to_string(), name.to_string());
+            // The master appends the port to a hostname that several agents have had.
+            let hostname = agent.hostname.rsplit_once(':').map(|(start, _)| start);
+            for key in [Some(&*agent.hostname), hostname].into_iter().flatten() {
+                names.insert(key.to_owned(), name.to_string());
+            }
         }
     }
     names

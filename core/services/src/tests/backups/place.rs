@@ -75,8 +75,14 @@ fn a_restore_that_meets_damage_withdraws_the_backup_and_further_doubts_delay_no_
     });
     let start = Request::Procedures(ProcedureRequest::Start(Arc::new(order)));
     site.host.bench.request(start).unwrap();
-    site.run(5);
-    let transfer = site.host.bench.services.transfers().remove(0);
+    let transfer = loop {
+        site.run(5);
+        let transfer = site.host.bench.services.transfers().remove(0);
+        if matches!(transfer.step, TransferStep::CopyBackup(_)) {
+            break transfer;
+        }
+        site.host.report_transfer(&transfer, Ok(()));
+    };
     let damage = CopyFailure::Source("a blob is missing".into());
     site.host.report_transfer(&transfer, Err(damage));
     assert_eq!(site.states(), [Availability::Unknown]);
