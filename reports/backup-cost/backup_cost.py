@@ -26,7 +26,16 @@ from typing import Any
 sys.path.append(str(Path(__file__).resolve().parents[1] / "nomad"))
 
 import files
-from compare import CHECKOUT, PUBLISHED, busy_cores, commit, figure, host, isolate, removing
+from compare import (
+    CHECKOUT,
+    PUBLISHED,
+    busy_cores,
+    commit,
+    figure,
+    host,
+    isolate,
+    removing,
+)
 from systems import CGROUPS, Processes, output, wait_for
 
 REFERENCE = CHECKOUT / "runtime/docs/reference/backup-place.md"
