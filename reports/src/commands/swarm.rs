@@ -37,6 +37,7 @@ const SWARMS: &[&str] = &[
     "sim/schedulers/scenarios/operator/combined.yaml",
     "sim/schedulers/scenarios/operator/everything.yaml",
     "sim/schedulers/scenarios/operator/hosts.yaml",
+    "sim/schedulers/scenarios/operator/place.yaml",
     "sim/schedulers/scenarios/operator/routing.yaml",
     "sim/schedulers/scenarios/operator/sharing.yaml",
     "sim/schedulers/scenarios/operator/volumes.yaml",

@@ -64,7 +64,7 @@ fn after_damage_the_next_backup_goes_to_a_new_repository() {
 }
 
 #[test]
-fn a_restore_that_meets_damage_withdraws_the_backup_and_further_doubts_delay_no_verdict() {
+fn a_restore_that_meets_damage_withdraws_the_backup_and_further_requests_delay_no_verdict() {
     let mut site = Site::with_place();
     let id = Arc::clone(&site.listed()[0].label.id);
     let order = site.host.order(VolumeWork::Restore {
