@@ -463,6 +463,7 @@ impl Work {
             {
                 CopyFailure::Source(on(&call.agent))
             }
+            // In a restore, it is the source. Only damage is its fault, and withdraws the backup.
             AgentRequest::InPlace(_, PlaceWork::Fill(..))
                 if error.kind == AgentErrorKind::Damaged =>
             {

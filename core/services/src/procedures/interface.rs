@@ -48,7 +48,8 @@ pub enum Order<'a> {
     Probe(&'a AgentId),
     /// Read the backup with this id again, because a restore from it has failed.
     DoubtBackup(&'a str),
-    /// The same, if the restore has met damage.
+    /// The same, after the restore has found damage. The backup is not listed as available until
+    /// it was read.
     SuspectBackup(&'a str),
     /// Kill the scratch task on this agent.
     KillScratch(&'a TaskId, &'a AgentId),

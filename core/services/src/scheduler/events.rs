@@ -233,7 +233,7 @@ impl Services {
     /// Passes an expired timer of the apps to the handler for its kind. Task timers are postponed
     /// until reconciliation is complete.
     pub(super) fn on_timer(&mut self, timer: Timer, turn: &mut Turn<'_>) {
-        // A trial cluster would probe the tasks of its original.
+        // Until then, a trial cluster lists the real cluster's tasks, and must not probe them.
         let is_foreign = matches!(timer, Timer::Check(..)) && self.shared.config.is_trial;
         if (matches!(timer, Timer::Task(_)) || is_foreign) && !self.shared.is_reconciled {
             // The task may already have reached the awaited state. Wait for reconciliation to

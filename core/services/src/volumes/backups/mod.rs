@@ -333,7 +333,7 @@ impl Volumes {
         jobs
     }
 
-    /// Plans all work that makes or deletes a backup.
+    /// Plans all work that makes or deletes a backup. A trial cluster does none of it.
     fn plan_backup_changes(&mut self, needed: &BTreeSet<Arc<str>>, turn: &mut Turn<'_>) {
         self.backups.stop_outdated_attempts(turn.apps());
         // During the search after a rescue, it is not known yet which volumes the apps use.
