@@ -70,6 +70,7 @@ pub(crate) const REPORTS: &[Entry] = &[
     entry(MUTANTS, 120, &[]),
     entry("nomad", 4, &[Script("reports/nomad/compare.py")]),
     entry("docker", 3, &[Script("reports/docker/run_images.py")]),
+    entry("compose", 15, &[Script("reports/compose/trial")]),
     entry("lost-host", 3, &[Script("reports/lost-host/trial")]),
     entry(
         "network",
@@ -145,6 +146,14 @@ pub(crate) fn own_inputs(report: &str) -> &'static [&'static str] {
             "runtime/tests/trials/registry.sh",
         ],
         "backup-cost" => &["reports/backup-cost", "reports/nomad"],
+        "compose" => &[
+            "reports/compose",
+            "reports/lost-host/report.sh",
+            "runtime/deploy/package",
+            "runtime/deploy/release",
+            "runtime/tests/trials/hosts.sh",
+            "runtime/tests/trials/network/load.py",
+        ],
         "docker" => &["reports/docker", "reports/nomad"],
         "nomad" => &["reports/nomad"],
         "queue-cost" => &["reports/nomad", "reports/queue-cost"],

@@ -10,11 +10,12 @@ use toml::{Table, Value};
 
 /// Files and directories that no measured program is built from. A report that reads or runs one of
 /// them lists it in [`catalog::own_inputs`].
-const UNMEASURED: [&str; 19] = [
+const UNMEASURED: [&str; 20] = [
     ".ci",
     // This one is compared package by package.
     "Cargo.lock",
     "reports/backup-cost",
+    "reports/compose",
     "reports/docker",
     "reports/lost-host",
     "reports/nomad",

@@ -389,7 +389,9 @@ impl<'a> Capacity<'a> {
         all
     }
 
-    fn prediction(&self, subjects: Vec<Progress>) -> Prediction {
+    /// Predicts a deployment whose apps wait only for earlier steps of its plan, and keep what they
+    /// take.
+    pub(crate) fn prediction_by_ranks(&self, subjects: Vec<Progress>) -> Prediction {
         // An app can occur twice, once for its previous version and once for its new version. The
         // map keeps the later entry, which is for the new version.
         let goals = subjects

@@ -27,6 +27,7 @@ extern crate std;
 mod agents;
 mod available;
 mod change;
+mod edges;
 mod jobs;
 mod named;
 mod networks;

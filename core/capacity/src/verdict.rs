@@ -170,6 +170,8 @@ pub enum Uncertainty {
     /// All tasks fit in every placement order that was tried, but too many apps compete for scarce
     /// capacity to be certain. The value is the number of those apps.
     TooManyApps(usize),
+    /// The result depends on when apps get their turn, or on capacity that a step frees.
+    Dependencies,
     /// The computation budget was spent.
     TooLarge,
     /// The result depends on the outcome of this app's running deployment.
@@ -243,7 +245,11 @@ impl fmt::Display for Uncertainty {
             Uncertainty::Gap(gap) => gap.to_string(),
             Uncertainty::Order(shortfalls) => order_text(shortfalls),
             Uncertainty::TooManyApps(count) => format!(
-                "{count} apps compete for scarce capacity, and not all their orders were tried."
+                "It did in each placement that was tried, but {count} apps have too many to try."
+            ),
+            Uncertainty::Dependencies => String::from(
+                "It depends on the order of its steps and dependencies. `tepui rehearse` simulates \
+                 that.",
             ),
             Uncertainty::TooLarge => String::from("The calculation would take too long."),
             Uncertainty::OpenDeployment(name) => {

@@ -52,6 +52,12 @@ pub struct Work {
     pub limits: UpgradeLimits,
     pub canaries: usize,
     pub promotes_itself: bool,
+    /// Whether the app runs once in a deployment, and then frees its capacity.
+    pub is_step: bool,
+    /// Whether the app is a step, or has `dependsOn`.
+    pub follows_edges: bool,
+    /// The ids of the apps that it waits for.
+    pub awaited: BTreeSet<String>,
     /// The current instances, in the order in which they are killed.
     pub instances: Vec<Instance>,
     /// The indices of the instances that are to be replaced.
@@ -136,6 +142,9 @@ impl Work {
             },
             canaries: 0,
             promotes_itself: false,
+            is_step: false,
+            follows_edges: false,
+            awaited: BTreeSet::new(),
             instances: Vec::new(),
             old: Vec::new(),
             idle: Vec::new(),
@@ -202,6 +211,11 @@ impl Work {
             limits: UpgradeLimits::of(app, wanted),
             canaries,
             promotes_itself: app.rollout.auto_promote.is_some(),
+            is_step: app.is_step(),
+            follows_edges: app.follows_edges(),
+            awaited: (app.lifecycle.depends_on.keys().chain(&app.dependencies))
+                .map(|id| id.as_str().into())
+                .collect(),
             idle,
             additions,
             why_blocked: why_no_data,

@@ -115,6 +115,7 @@ pub fn needs_by_default(app: &Arc<App>) -> Needs {
         last_config_change_at: Version::default(),
         restarted_at: Version::default(),
         assigned_ports: Vec::new(),
+        run_order: None,
     };
     crate::service::needs(&definition, &Config::default())
 }

@@ -7,6 +7,7 @@
 
 mod action;
 mod change;
+pub mod contents;
 mod indexed_map;
 pub mod one_off;
 mod rights;
@@ -19,7 +20,10 @@ mod tests;
 pub use action::{Action, Verb};
 pub use change::{AccessReject, Change, check_secret_name, why_revoked};
 pub use indexed_map::{IndexedMap, MapIndex, SecretIndex, SecretTable, TokenIndex, TokenTable};
-pub use rights::{Acls, HostPath, Launch, LaunchDenied, Object, Rights, Rule, acl_covers, covers};
+pub use rights::{
+    Acls, HostPath, Launch, LaunchDenied, Object, Rights, Rule, SEALING_KEY_PREFIX, acl_covers,
+    covers,
+};
 pub use secret_history::SECRET_VERSION_LABEL;
 pub use shared_map::SharedMap;
 pub use state::{

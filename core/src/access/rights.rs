@@ -13,6 +13,10 @@ use thiserror::Error;
 /// The pattern that covers all names.
 const ALL: &str = "%";
 
+/// With an app's id after it, this names the key of that app's sealed values. The masters derive
+/// such keys, and no stored secret can have a colon in its name.
+pub const SEALING_KEY_PREFIX: &str = "sealed:";
+
 /// What a principal may do. The lists of names contain patterns: see [`covers`]. The default allows
 /// nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -233,7 +237,15 @@ impl Rights {
             return Err(LaunchDenied::ReadHostPath(path));
         }
         for name in &launch.secrets {
-            if !any_covers(&self.secrets, name) {
+            let is_allowed = match name.strip_prefix(SEALING_KEY_PREFIX) {
+                // A scheduler launches the tasks of all apps, and has all secrets.
+                Some(app) => {
+                    self.allows(Action::UpdateApps, &Object::app(app))
+                        || self.secrets.iter().any(|pattern| pattern == ALL)
+                }
+                None => any_covers(&self.secrets, name),
+            };
+            if !is_allowed {
                 return Err(LaunchDenied::Secret(name.clone()));
             }
         }

@@ -54,8 +54,8 @@ pub use definition::{
     ContainerOptions, DefaultUser, Defaults, Discovery, DiskKind, ExtraHost, Fetch, FileAccess,
     GroupMember, GroupSpec, HealthCheck, Limit, LinuxInfo, Mount, NamedNetwork, Network,
     OptionProblem, PersistentVolume, Port, Probe, Protocol, ResourceLimits, SERVICE_PORT_LABEL,
-    SecretVersions, Secrets, SharedDirectory, Surroundings, TaskAmounts, TaskSpec, Tmpfs, Ulimit,
-    UnknownDefaults, Volume, VolumeSource, command, port_variables, variable_name,
+    Sealed, SecretVersions, Secrets, SharedDirectory, Surroundings, TaskAmounts, TaskSpec, Tmpfs,
+    Ulimit, UnknownDefaults, Volume, VolumeSource, command, port_variables, variable_name,
 };
 pub use entries::{entries_below, put_entry};
 pub use kills::Kills;

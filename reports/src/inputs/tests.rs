@@ -47,7 +47,7 @@ fn the_sources_of_a_report_affect_only_the_reports_that_use_them() {
     );
     assert_eq!(
         affected("runtime/tests/trials/hosts.sh"),
-        "lost-host, network"
+        "compose, lost-host, network"
     );
     assert_eq!(affected("runtime/fuzz/src/lib.rs"), "fuzz");
     assert_eq!(affected(SCENARIO), "a bug, swarm");

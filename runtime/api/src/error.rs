@@ -178,12 +178,25 @@ pub struct ErrorBody {
     /// The invalid term, for the code `invalid_filter`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub filter: Option<Problem>,
+    /// The invalid keys of a group's definition.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fields: Vec<InvalidField>,
     /// What to do next. It can be empty.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
     /// The current preview, for the codes `preview_outdated` and `wrong_confirmation`.
     #[serde(flatten, skip_deserializing)]
     pub preview: Option<Box<Preview>>,
+}
+
+/// One mistake in a definition.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct InvalidField {
+    /// The key's place, such as `/apps(0)/publish(1)`.
+    pub path: String,
+    /// What is wrong. The wording can change.
+    pub error: String,
 }
 
 impl ErrorBody {
@@ -193,6 +206,7 @@ impl ErrorBody {
             code: Some(code),
             error: error.to_string(),
             filter: None,
+            fields: Vec::new(),
             next: None,
             preview: None,
         }

@@ -9,7 +9,7 @@ use crate::failure::{Failure, code};
 use crate::find::short;
 use crate::recall;
 use crate::session::Session;
-use crate::text::{age, command, first_line, plain};
+use crate::text::{age, command, first_line, plain, plain_line};
 use crate::things::instances::label;
 use crate::things::tasks::path;
 use clap::Args;
@@ -32,8 +32,8 @@ const REASON_MAX: usize = 300;
 /// Flags of `tepui logs`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Flags {
-    /// A task, an app or a pod (shows all its instances), a job (shows its last run), or a
-    /// submission of the queue, as in q12 or q12.3.
+    /// A task, an app or a pod (shows all its instances), a group or a Compose project (shows all
+    /// its apps), a job (shows its last run), or a submission of the queue, as in q12 or q12.3.
     #[arg(value_name = "TASK")]
     name: String,
     /// Keep printing new output as it is written.
@@ -206,6 +206,30 @@ pub fn last(
     let mut printer = Printer::new(Times::Hidden, false);
     Log::new(task.clone(), &[file]).read_end(session, &mut printer, lines)?;
     printer.flush(session)
+}
+
+/// Prints the last `count` lines of both outputs of a task of `app` on standard error.
+pub fn quote(
+    session: &mut Session<'_, '_>,
+    app: &str,
+    task_id: &str,
+    count: usize,
+) -> Result<(), Failure> {
+    let task = crate::things::tasks::one(session, task_id, None)?;
+    let mut lines = Vec::new();
+    for file in ["stdout", "stderr"] {
+        let mut source = Source::new(task.clone(), file);
+        lines.extend(source.end(session, count)?);
+        lines.extend(source.take_rest());
+    }
+    lines.sort_by_key(|line| line.order);
+    if !lines.is_empty() {
+        session.hint(format_args!("The output of {}:", session.shown(app)));
+    }
+    for line in lines {
+        session.hint(format_args!("  | {}", plain_line(&line.text)));
+    }
+    Ok(())
 }
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {

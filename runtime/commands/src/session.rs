@@ -141,7 +141,7 @@ impl Session<'_, '_> {
     }
 }
 
-fn refused(status: u16, body: &[u8], masters: &str) -> Failure {
+pub fn refused(status: u16, body: &[u8], masters: &str) -> Failure {
     let code = match status {
         400 => code::USAGE,
         401 | 403 => code::REFUSED,

@@ -50,7 +50,7 @@ struct Certificate {
 fn may_read(rights: &Rights, name: &str) -> bool {
     let mut patterns =
         (rights.secrets.iter()).filter_map(|one| one.strip_prefix(PERMISSION_PREFIX));
-    name != tepui_restic::state::SECRET
+    !crate::secrets::stays_on_masters(name)
         && (rights.is_admin() || patterns.any(|pattern| covers(pattern, name)))
 }
 

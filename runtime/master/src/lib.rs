@@ -19,6 +19,7 @@ mod listening;
 pub mod node;
 mod occupants;
 pub mod peers;
+mod sealing;
 mod secrets;
 pub mod security;
 pub mod version_1;

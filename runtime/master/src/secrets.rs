@@ -1,12 +1,12 @@
 //! The routes for the secrets of tasks. Values are encrypted (sealed) before they reach the log,
-//! and only [`fetch`], [`certificates`], [`crate::acme_account`] and [`crate::backups`] decrypt
-//! them.
+//! and only [`fetch`], [`certificates`], [`sealing`], [`crate::acme_account`] and
+//! [`crate::backups`] decrypt them.
 
-use crate::certificates;
 use crate::http::leader::to_leader;
 use crate::http::master::MasterHttp;
 use crate::http::ui::audit;
 use crate::security::json_body;
+use crate::{certificates, sealing};
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::request::Parts;
@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 use std::time::Duration;
 use tepui_core::access::{
-    Access, Action, Change, Mode, Object, SECRET_BYTES_MAX, SECRET_HISTORY_MAX,
+    Access, Action, Change, Mode, Object, SEALING_KEY_PREFIX, SECRET_BYTES_MAX, SECRET_HISTORY_MAX,
     SECRET_VERSION_LABEL, Sealed, Secret, check_secret_name,
 };
 use tepui_core::agent::gang;
@@ -58,6 +58,7 @@ pub fn router(master: MasterHttp) -> Routes {
         .route(api::LIST, get(list))
         .route(api::SET, post(set))
         .route(api::DELETE, post(delete))
+        .route(api::SEAL, post(sealing::serve))
         .route(api::FETCH, post(fetch))
         .route(certificates::PATH, post(certificates::serve))
         .route(api::ACME_ACCOUNT, get(crate::acme_account::serve))
@@ -72,6 +73,7 @@ pub fn need(path: &str) -> Option<Need> {
         // that covers it.
         api::LIST => Some(Need::Named),
         api::SET | api::DELETE => Some(Need::Partly(Action::UpdateSecrets)),
+        api::SEAL => Some(Need::Partly(Action::UpdateApps)),
         api::FETCH => Some(Need::Node),
         api::ACME_ACCOUNT => Some(Need::Master),
         certificates::PATH => Some(Need::Partly(Action::ViewSecrets)),
@@ -198,7 +200,17 @@ fn writable<'a>(caller: &Caller, name: &'a str) -> Result<&'a str, Response> {
         let why = "This secret opens the backups. Change it with `tepui backups enable`.";
         return Err(text(StatusCode::CONFLICT, why));
     }
+    if name == api::SEALING_SECRET {
+        let why = "This secret opens the sealed values of all apps, so it cannot be changed.";
+        return Err(text(StatusCode::CONFLICT, why));
+    }
     Ok(name)
+}
+
+/// Whether the value of this secret must not leave the masters, whatever the caller's permissions
+/// are.
+pub(crate) fn stays_on_masters(name: &str) -> bool {
+    [PLACE_SECRET, api::SEALING_SECRET].contains(&name)
 }
 
 async fn set(State(master): State<MasterHttp>, caller: Caller, head: Parts, body: Body) -> Answer {
@@ -357,9 +369,8 @@ async fn fetch(
     let named = task
         .as_ref()
         .map(|task| named(task, wanted.task_id.is_none()));
-    // No agent may get the recovery key, whatever the permissions of the task's author are.
     if !named.is_some_and(|named| wanted.names.is_subset(&named))
-        || wanted.names.contains(PLACE_SECRET)
+        || wanted.names.iter().any(|name| stays_on_masters(name))
     {
         return Err(refusal(StatusCode::FORBIDDEN));
     }
@@ -369,6 +380,9 @@ async fn fetch(
         if is_gang_key(&name) {
             let key = gang_key(&wanted.framework_id, &name);
             values.insert(name, key);
+        } else if name.starts_with(SEALING_KEY_PREFIX) {
+            let key = sealing::key(&master, &name).map_err(IntoAnswer::into_answer)?;
+            values.extend(key.map(|key| (name, Value(key.reveal().into_bytes()))));
         } else if let Some(secret) = access.secrets.get(&name) {
             let previous = match &task {
                 Some(task) if may_pin => pinned(task, &name, secret),

@@ -107,6 +107,10 @@ impl Secrets for ContainerInfo {
             mesos.image.each(visit);
         }
         self.volumes.each(visit);
+        if let Some(sealed) = self.options.as_mut().and_then(|own| own.sealed.as_mut()) {
+            sealed.key.each(visit);
+            sealed.opened_files.each(visit);
+        }
     }
 }
 

@@ -1,6 +1,8 @@
 //! Encrypts and authenticates values with a cluster key.
 
 use crate::bytes::{digest, hex, id_of, random, unhex};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::hmac;
 use std::fmt;
@@ -55,7 +57,34 @@ impl ClusterKey {
     /// what the value is.
     #[must_use]
     pub fn seal(&self, context: &str, value: &[u8]) -> Sealed {
-        let nonce = random::<NONCE_LEN>();
+        self.seal_with(random(), context, value)
+    }
+
+    /// Encrypts the variables and files of an app with that app's key, and returns Base64. Equal
+    /// values give equal data, so that deploying them again changes nothing.
+    #[must_use]
+    pub fn seal_for_app(&self, value: &[u8]) -> String {
+        let key = hmac::Key::new(hmac::HMAC_SHA256, &self.derive("nonce").0);
+        let tag = hmac::sign(&key, value);
+        let nonce = std::array::from_fn(|index| tag.as_ref()[index]);
+        STANDARD.encode(&self.derive("cipher").seal_with(nonce, "", value).bytes.0)
+    }
+
+    /// Decrypts what [`ClusterKey::seal_for_app`] has returned for this key.
+    #[must_use]
+    pub fn unseal_for_app(&self, data: &str) -> Option<Vec<u8>> {
+        let key = self.derive("cipher");
+        let bytes = STANDARD.decode(data).ok()?[..].into();
+        key.unseal(
+            "",
+            &Sealed {
+                key: key.id(),
+                bytes,
+            },
+        )
+    }
+
+    fn seal_with(&self, nonce: [u8; NONCE_LEN], context: &str, value: &[u8]) -> Sealed {
         let mut bytes = value.to_vec();
         let once = Nonce::assume_unique_for_key(nonce);
         let context = Aad::from(context);
@@ -101,6 +130,17 @@ pub fn secret_context(name: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_apps_data_is_pinned_and_opens_only_with_its_key() {
+        let root = ClusterKey([7; 32]);
+        let key = root.derive("sealed:/shop/web");
+        let data = key.seal_for_app(b"value");
+        assert_eq!(data, "Whc9z+rMlCvMoHWbeRvp0bVIf7bSxXuRGWRzhWP9oz1r");
+        assert_eq!(key.unseal_for_app(&data).unwrap(), b"value");
+        assert_eq!(root.derive("sealed:/shop/db").unseal_for_app(&data), None);
+        assert_ne!(key.seal_for_app(b"other")[..16], data[..16]);
+    }
 
     #[test]
     fn a_value_opens_only_unchanged_with_its_key_and_context() {

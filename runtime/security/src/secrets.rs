@@ -15,6 +15,8 @@ pub const LIST: &str = "/security/secrets";
 pub const SET: &str = "/security/secrets/set";
 /// The endpoint that deletes a secret. It takes a `POST` request with a [`Delete`] as its body.
 pub const DELETE: &str = "/security/secrets/delete";
+/// `POST` takes a [`Seal`], and returns [`SealedData`].
+pub const SEAL: &str = "/security/secrets/seal";
 /// `POST` by an agent takes a [`Fetch`], and returns [`Values`].
 pub const FETCH: &str = "/security/secrets/fetch";
 /// `GET` by a master's host returns the [`Value`] of [`ACME_ACCOUNT_SECRET`], or `null`.
@@ -23,6 +25,10 @@ pub const ACME_ACCOUNT: &str = "/security/secrets/acme-account";
 /// The secret with the key of the cluster's ACME account. It is next to the domains' certificates,
 /// and no domain has an underscore.
 pub const ACME_ACCOUNT_SECRET: &str = "tepui-acme/_account";
+
+/// The secret from which the key of each app's sealed values is derived. It never leaves the
+/// masters.
+pub const SEALING_SECRET: &str = "tepui-sealed/_key";
 
 /// The bytes of a secret. In JSON, they are Base64.
 #[derive(Clone)]
@@ -75,6 +81,22 @@ pub struct Set {
 pub struct Delete {
     /// The secret's name. A leading `/` is ignored.
     pub name: String,
+}
+
+/// Encrypts variables and files for one app. The values are not stored.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Seal {
+    /// The app's absolute id.
+    pub app: String,
+    /// The encoding of [`tepui_core::access::contents::Contents`].
+    pub value: Value,
+}
+
+/// The answer to a [`Seal`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SealedData {
+    /// What the app's definition takes as `sealed.data`.
+    pub data: String,
 }
 
 /// An agent's request for the secret values that one container needs.

@@ -2,6 +2,7 @@
 
 mod case;
 mod comparison;
+mod compose;
 
 use super::Host;
 use super::installed::{Builder, Registry};
@@ -142,7 +143,11 @@ fn server_image(registry: &Registry) -> String {
 
 /// Runs the test `name` in a new cluster, with the image of [`SERVER`].
 fn with_server(name: &str, test: impl FnOnce(&Site, &str, &Registry)) {
-    if is_apart(module_path!(), name) {
+    with_server_in(module_path!(), name, test);
+}
+
+fn with_server_in(module: &str, name: &str, test: impl FnOnce(&Site, &str, &Registry)) {
+    if is_apart(module, name) {
         let registry = Registry::start();
         let image = server_image(&registry);
         test(&Site::start("0.4"), &image, &registry);

@@ -39,6 +39,7 @@ pub static PAGES: &[Route] = &[
     page(Post, "operations/*/cancel", operations::cancel),
     page(Get, "apps", apps::list),
     page(Get, "apps/*", apps::one),
+    page(Get, "group", crate::pages::schedulers::group::one),
     page(Get, "log", log::log),
     page(Get, "deployments", apps::deployments),
     page(Get, "jobs", jobs::list),

@@ -59,7 +59,10 @@ fn read(path: &Path) -> Result<Vec<Value>, String> {
     let file = File::open(path).map(|file| file.take(FILE_BYTES_MAX + 1));
     let read = file.and_then(|mut file| file.read_to_end(&mut bytes));
     match read.map_err(|error| format!("cannot be read: {error}"))? as u64 {
-        0..=FILE_BYTES_MAX => tepui_documents::read(&bytes).map_err(|error| error.to_string()),
+        0..=FILE_BYTES_MAX => match tepui_project::for_prediction(path, &bytes) {
+            Ok(predicted) => Ok(predicted.documents),
+            Err(error) => Err(error.to_string()),
+        },
         _ => Err("it is over the limit of 64 MiB".into()),
     }
 }

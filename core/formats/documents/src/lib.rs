@@ -7,6 +7,7 @@ mod error;
 pub mod json;
 mod keys;
 mod lines;
+pub mod located;
 mod quoted;
 #[cfg(test)]
 mod reference;

@@ -222,6 +222,10 @@ impl Page {
         if let Some(warning) = unknown_keys(self.kind, &definition) {
             return Err(warning);
         }
+        if let Some(keys) = definition.as_object_mut() {
+            // `tepui run` replaces these before a scheduler reads the definition.
+            keys.retain(|key, _| key != "sealedEnv" && key != "sealedFiles");
+        }
         if self.kind == Kind::Job {
             // Not `tepui_formats::job`, which ignores an invalid value of a key that 0.3.0 ignored.
             use tepui_formats::chronos::read::{Defaults, post};

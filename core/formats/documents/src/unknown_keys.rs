@@ -39,7 +39,7 @@ const SYNONYMS: [(&str, &str); 29] = [
     ("livenessprobe", "health"),
     ("mounts", "volumes"),
     ("volumemounts", "volumes"),
-    ("dependson", "dependencies"),
+    ("dependson", "dependsOn"),
     ("dependson", "parents"),
     ("runasuser", "user"),
     ("cron", "schedule"),

@@ -5,19 +5,20 @@
 //! may also be an object, so this module reads the parser's events directly.
 
 use crate::keys::{Kind, Type};
+use crate::located::MergeTag;
 use crate::{SyntaxError, quoted, start};
 use granit_parser::{Event, Marker, Parser, ScalarStyle, ScanError};
 use serde_json::{Map, Value};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-const DEPTH_MAX: usize = 64;
+pub(crate) const DEPTH_MAX: usize = 64;
 
 /// The maximum number of bytes by which expanding aliases may enlarge a file.
-const GROWTH_MAX: usize = 8 << 20;
+pub(crate) const GROWTH_MAX: usize = 8 << 20;
 
 /// The bytes that each value adds to the size of a document, in addition to its text.
-const VALUE_BYTES: usize = 8;
+pub(crate) const VALUE_BYTES: usize = 8;
 
 const PLACEHOLDER: &str = "a placeholder of a template is not filled in";
 
@@ -34,9 +35,11 @@ pub(crate) enum Node<'a> {
 pub(crate) struct Tree<'a> {
     pub nodes: Vec<(Node<'a>, Marker)>,
     pub documents: Vec<usize>,
+    /// The tags of Compose, by the indexes of their nodes.
+    pub tags: BTreeMap<usize, MergeTag>,
 }
 
-fn error(at: Marker, why: &str) -> SyntaxError {
+pub(crate) fn error(at: Marker, why: &str) -> SyntaxError {
     SyntaxError::Yaml {
         line: at.line(),
         column: at.col() + 1,
@@ -143,6 +146,12 @@ pub fn read_yaml(text: &str) -> Result<Vec<Value>, SyntaxError> {
 
 impl<'a> Tree<'a> {
     pub fn parse(text: &'a str) -> Result<Tree<'a>, SyntaxError> {
+        Tree::parse_as(text, false)
+    }
+
+    /// With `is_compose`, accepts Compose's tags, and keys without values.
+    pub fn parse_as(text: &'a str, is_compose: bool) -> Result<Tree<'a>, SyntaxError> {
+        let mut tags = BTreeMap::new();
         let mut nodes = Vec::new();
         let mut documents = Vec::new();
         let mut open = Vec::<usize>::new();
@@ -154,7 +163,12 @@ impl<'a> Tree<'a> {
             let index = nodes.len();
             let anchor = event.anchor_id();
             let alias = event.alias_id();
-            let is_text = event.tag().map(|tag| tag.is_yaml_core_schema_tag("str"));
+            let mut is_text = event.tag().map(|tag| tag.is_yaml_core_schema_tag("str"));
+            let name = event.tag().filter(|_| is_compose).map(ToString::to_string);
+            if let Some(tag) = name.as_deref().and_then(MergeTag::named) {
+                tags.insert(index, tag);
+                is_text = None;
+            }
             if is_text == Some(false) {
                 let why = "tags are not supported: put a string that starts with ! in quotes";
                 return Err(error(span.tag_start().unwrap_or(span.start), why));
@@ -173,6 +187,7 @@ impl<'a> Tree<'a> {
                     if let Some((Node::Object(children), _)) = parent
                         && let (true, [.., key]) = (children.len() % 2 == 1, &children[..])
                         && is_missing
+                        && !is_compose
                         && !before.trim_start().starts_with(':')
                     {
                         return Err(no_value(text, nodes[*key].1));
@@ -207,7 +222,11 @@ impl<'a> Tree<'a> {
             anchors.extend(anchor.map(|id| (id, child)));
             nodes.extend(node.map(|node| (node, span.start)));
         }
-        Ok(Tree { nodes, documents })
+        Ok(Tree {
+            nodes,
+            documents,
+            tags,
+        })
     }
 }
 

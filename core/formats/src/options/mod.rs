@@ -12,7 +12,7 @@ pub(crate) use write::keys;
 pub const LABEL: &str = "TEPUI_OPTIONS";
 
 /// The keys of the options.
-pub const KEYS: [&str; 13] = [
+pub const KEYS: [&str; 14] = [
     "entrypoint",
     "command",
     "workdir",
@@ -26,4 +26,5 @@ pub const KEYS: [&str; 13] = [
     "extraHosts",
     "files",
     "enforceVolumeSize",
+    "sealed",
 ];

@@ -8,7 +8,7 @@ use alloc::string::{String, ToString};
 use alloc::vec;
 use alloc::vec::Vec;
 use serde_json::Value;
-use tepui_workload::{ConfigFile, ContainerOptions, ExtraHost, FileAccess, Tmpfs, Ulimit};
+use tepui_workload::{ConfigFile, ContainerOptions, ExtraHost, FileAccess, Sealed, Tmpfs, Ulimit};
 
 /// Overwrites each option whose key the object `json` has. `null` restores an option's default.
 pub(crate) fn apply(json: &Field<'_>, options: &mut ContainerOptions) {
@@ -26,6 +26,7 @@ pub(crate) fn apply(json: &Field<'_>, options: &mut ContainerOptions) {
         extra_hosts,
         files,
         enforces_volume_size,
+        sealed,
     } = options;
     set(json, "entrypoint", entrypoint, self::entrypoint);
     set(json, "command", command, words);
@@ -45,6 +46,25 @@ pub(crate) fn apply(json: &Field<'_>, options: &mut ContainerOptions) {
     set(json, "extraHosts", extra_hosts, self::extra_hosts);
     set(json, "files", files, self::files);
     set(json, "enforceVolumeSize", enforces_volume_size, flag);
+    set(json, "sealed", sealed, self::sealed);
+    for key in ["sealedEnv", "sealedFiles"] {
+        let plain = json.added_in_0_4(key);
+        if !plain.is_empty() {
+            plain.invalid(
+                "must be encrypted before it reaches a scheduler: deploy this app with `tepui run`",
+            );
+        }
+    }
+}
+
+fn sealed(field: &Field<'_>) -> Option<Sealed> {
+    field.clone().if_set().object()?;
+    Some(Sealed {
+        app: field.at("app").required().string()?,
+        variables: field.at("variables").strings().into_iter().collect(),
+        paths: field.at("paths").strings().into_iter().collect(),
+        data: field.at("data").required().string()?,
+    })
 }
 
 fn hostname(field: &Field<'_>) -> Option<String> {

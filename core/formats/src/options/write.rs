@@ -23,6 +23,7 @@ pub(crate) fn keys(options: &ContainerOptions) -> BTreeMap<&'static str, Value> 
         extra_hosts,
         files,
         enforces_volume_size,
+        sealed,
     } = options;
     let entrypoint = match entrypoint.as_deref() {
         // Clients drop empty lists, which would bring the image's entry point back.
@@ -47,6 +48,7 @@ pub(crate) fn keys(options: &ContainerOptions) -> BTreeMap<&'static str, Value> 
         ("extraHosts", Value::from_iter(extra_hosts.iter().map(host))),
         ("files", Value::from_iter(files.iter().map(file))),
         ("enforceVolumeSize", json!(enforces_volume_size)),
+        ("sealed", json!(sealed)),
     ]);
     all.retain(|_, value| !crate::short::is_blank(value) && *value != false);
     all

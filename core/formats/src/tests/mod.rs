@@ -160,6 +160,7 @@ fn shown(app: &App) -> Value {
         last_config_change_at: version,
         restarted_at: version,
         assigned_ports: vec![],
+        run_order: None,
     };
     let bytes = marathon::write::object(|json| match app.pod {
         Some(_) => marathon::write::pod::definition(json, &definition),

@@ -17,6 +17,7 @@ fn options() -> Value {
         "capAdd": "cap_chown", "capDrop": ["all"], "stopSignal": "int", "hostname": "broker",
         "extraHosts": { "old": "10.0.0.5", "six": "[::1]" },
         "files": [{ "path": "/etc/a.conf", "content": "a\n", "owner": 7, "mode": "0640" }],
+        "sealed": { "app": "/a", "variables": ["B", "A"], "data": "c2VhbGVk" },
     })
 }
 

@@ -21,11 +21,14 @@ message! {
         optional checks_as_image: bool = 13;
         // Whether the program gets `HOSTNAME`, and receives the stop signal without its children.
         optional follows_docker: bool = 14;
+        optional sealed: container_options::Sealed = 15;
     }
 }
 
 /// Types nested in [`ContainerOptions`].
 pub mod container_options {
+    use crate::v1::Secret;
+
     /// The capabilities that Docker gives to root in a container. Adding one of them back needs no
     /// permission.
     pub const DEFAULT_CAPABILITIES: [&str; 14] = [
@@ -67,6 +70,16 @@ pub mod container_options {
             optional content: String = 2;
             optional owner: String = 3;
             optional mode: u32 = 4;
+        }
+
+        Sealed {
+            // Refers to the key of the app for which `data` was encrypted.
+            required key: Secret = 1;
+            repeated variables: String = 2;
+            repeated paths: String = 3;
+            required data: String = 4;
+            // The decrypted files. Only the agent sets this, and only in its memory.
+            optional opened_files: Secret = 5;
         }
     }
 }

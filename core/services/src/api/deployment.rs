@@ -44,6 +44,17 @@ pub struct Deployment {
     pub apps: Vec<AppDifference>,
 }
 
+impl Deployment {
+    /// The apps with `step` that it runs.
+    pub fn steps_to_run(&self) -> impl Iterator<Item = &PathId> {
+        let order = |app: &Option<Arc<Definition>>| app.as_ref()?.run_order;
+        let ordered = self.apps.iter().filter(move |app| {
+            order(&app.after).is_some_and(|after| Some(after) != order(&app.before))
+        });
+        ordered.map(|app| &app.id)
+    }
+}
+
 /// One app before and after a change.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct AppDifference {

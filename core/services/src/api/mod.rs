@@ -14,6 +14,7 @@ mod probe;
 mod procedure;
 mod request;
 mod routing;
+mod step;
 mod task;
 mod transfer;
 mod views;
@@ -53,6 +54,7 @@ pub use routing::{
     ACME_SECRET_PREFIX, Acme, BalancerReport, CertificateOrder, NetworkHost, OrderStep, Route,
     RoutingAlert, RoutingAlertKind, RoutingRequest, ServedCertificate, Validity,
 };
+pub use step::{StepOutcome, StepRun};
 pub use task::{Health, KillCause, Task, Tasks};
 pub use transfer::{ExchangedVolume, Transfer, TransferStep, VolumeSet};
 pub use views::{

@@ -205,10 +205,11 @@ pub enum RoutingAlertKind {
 
 impl Task {
     /// Whether the task should get new requests and connections: it runs, is healthy, and has
-    /// passed its readiness check.
+    /// passed its readiness check and its warm-up.
     #[must_use]
     pub fn accepts_traffic(&self) -> bool {
-        self.is_up() && self.passed_readiness_check
+        let is_warming_up = self.awaits_min_uptime && self.definition.app.rollout.warms_up;
+        self.is_up() && self.passed_readiness_check && !is_warming_up
     }
 
     /// The host and port at which this task receives the traffic of a route.

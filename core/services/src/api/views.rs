@@ -36,9 +36,22 @@ pub struct AppView {
     pub secret_warning: Option<String>,
     /// What agents have reported about the app's tasks since this scheduler became the leader.
     pub notices: Option<Arc<Notices>>,
+    /// How many of `instances` need no task, because they have exited with 0. A step also counts
+    /// if no deployment has ordered it to run.
+    pub completed: u32,
+    /// Whether its deployment still waits for its dependencies.
+    pub is_pending: bool,
+    /// For a step, its latest run.
+    pub step_run: Option<super::StepRun>,
 }
 
 impl AppView {
+    /// How many tasks should run: the instances that have not completed.
+    #[must_use]
+    pub const fn needed_tasks(&self) -> usize {
+        self.instances.saturating_sub(self.completed) as usize
+    }
+
     /// The last stop of one of the app's tasks that needed SIGKILL.
     #[must_use]
     pub fn forced_stop(&self) -> Option<&ForcedStop> {

@@ -4,10 +4,10 @@
 //! all apps in that group, and one that matches nothing is ignored. Only the part of the graph that
 //! is reachable from the changed apps is visited, because a new cycle must contain one of them.
 
-use super::{Catalog, Proposal};
+use super::{Catalog, Draft, Proposal};
 use crate::api::{Error, Problem};
-use crate::definition::{App, PathId};
-use alloc::collections::BTreeMap;
+use crate::definition::{App, Awaited, PathId};
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -80,7 +80,11 @@ impl<'a> Graph<'a> {
             changed.unwrap_or_else(|| self.catalog.groups.get(group))
         });
         let inherited = groups.flat_map(|group| &group.dependencies);
-        app.dependencies.iter().chain(inherited).collect()
+        let own = app
+            .dependencies
+            .iter()
+            .chain(app.lifecycle.depends_on.keys());
+        own.chain(inherited).collect()
     }
 
     /// Returns the rank of `start`: the number of apps in its longest chain of dependencies,
@@ -148,4 +152,83 @@ fn cycle(stack: &[Visit<'_>], again: &PathId) -> Error {
         Problem::new("/dependencies", "Dependency graph has cyclic dependencies."),
         Problem::new("/dependencies", cycle),
     ])
+}
+
+impl Catalog {
+    /// The apps among `members` that `app` depends on, directly or through apps that are not
+    /// members, each with the state that it must reach.
+    pub fn dependencies_among(
+        &self,
+        app: &PathId,
+        members: &BTreeSet<PathId>,
+    ) -> BTreeMap<PathId, Awaited> {
+        let mut found: BTreeMap<PathId, Awaited> = BTreeMap::new();
+        let mut visited = BTreeSet::new();
+        let mut unvisited = self.direct_dependencies(app);
+        while let Some((id, state)) = unvisited.pop() {
+            if members.contains(id) {
+                let strictest = found.entry(id.clone()).or_insert(state);
+                *strictest = state.max(*strictest);
+            } else if visited.insert(id) {
+                unvisited.extend(self.direct_dependencies(id));
+            }
+        }
+        found
+    }
+
+    /// What an app waits for, or the apps of a group.
+    fn direct_dependencies(&self, path: &PathId) -> Vec<(&PathId, Awaited)> {
+        let until_ready = |id| (id, Awaited::Healthy);
+        let Some(listed) = self.apps.get(path) else {
+            return self
+                .apps(path)
+                .map(|one| until_ready(&one.app.id))
+                .collect();
+        };
+        let app = &listed.definition.app;
+        let groups = path.ancestors().filter_map(|group| self.groups.get(group));
+        let inherited = groups.flat_map(|group| &group.dependencies);
+        let plain = app.dependencies.iter().chain(inherited).map(until_ready);
+        let awaited = app.lifecycle.depends_on.iter();
+        plain
+            .chain(awaited.map(|(id, state)| (id, *state)))
+            .collect()
+    }
+}
+
+impl Draft<'_> {
+    /// Checks each new entry of `dependsOn`. A misspelled one would skip a migration unnoticed.
+    pub(super) fn check_awaited(&mut self) {
+        if self.is_revert {
+            return;
+        }
+        let mut problems = Vec::new();
+        for (id, wanted) in &self.apps {
+            let Some(wanted) = wanted else { continue };
+            let before = self
+                .catalog
+                .app(id)
+                .map(|one| &one.app.lifecycle.depends_on);
+            for (other, state) in &wanted.app.lifecycle.depends_on {
+                if before.is_some_and(|before| before.get(other) == Some(state)) {
+                    continue;
+                }
+                let target = match self.apps.get(other) {
+                    Some(drafted) => drafted.as_ref().map(|drafted| &drafted.app),
+                    None => self.catalog.app(other).map(|stored| &*stored.app),
+                };
+                let message = match target {
+                    None => format!("There is no app {other}. Deploy it first, or in one group."),
+                    Some(target) if *state == Awaited::Completed && !target.is_step() => {
+                        format!("{other} never completes. Give it `step: true`, or await healthy.")
+                    }
+                    Some(_) => continue,
+                };
+                problems.push((Problem::new("/dependsOn", message), wanted.place.clone()));
+            }
+        }
+        for (problem, place) in problems {
+            self.report(problem, &place);
+        }
+    }
 }

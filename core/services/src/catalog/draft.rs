@@ -61,6 +61,15 @@ pub(super) struct Wanted {
     pub reclaimed: Vec<u16>,
     /// The JSON path of the app in the request, for errors.
     pub place: String,
+    /// Set if the app gets a new version even if its definition is the same.
+    pub renewal: Option<Renewal>,
+}
+
+/// Why an app is part of a deployment, whether or not the request changes it.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Renewal {
+    /// The [`Definition::run_order`] of a step that must run.
+    pub run_order: Option<Version>,
 }
 
 impl<'a> Draft<'a> {
@@ -211,6 +220,7 @@ impl<'a> Draft<'a> {
             restarted_at,
             reclaimed: self.reclaimed.remove(&id).unwrap_or_default(),
             place: place.into(),
+            renewal: None,
         };
         // `Some(Some(_))` means that the draft already creates or updates this app.
         if let Some(Some(_)) = self.apps.insert(id.clone(), Some(wanted)) {
@@ -287,6 +297,25 @@ impl<'a> Draft<'a> {
             self.put(App::clone(app), Some(self.version), NO_PATH_PREFIX);
         }
         Ok(())
+    }
+
+    /// Makes an app part of the deployment, unless the draft removes it.
+    pub fn renew(&mut self, id: &PathId, renewal: Renewal) {
+        if !self.apps.contains_key(id)
+            && let Some(current) = self.catalog.app(id)
+        {
+            let unchanged = Wanted {
+                app: App::clone(&current.app),
+                restarted_at: None,
+                reclaimed: Vec::new(),
+                place: NO_PATH_PREFIX.into(),
+                renewal: None,
+            };
+            self.apps.insert(id.clone(), Some(unchanged));
+        }
+        if let Some(Some(wanted)) = self.apps.get_mut(id) {
+            wanted.renewal = Some(renewal);
+        }
     }
 
     fn existing_group(&self, id: &PathId) -> Result<(), Error> {

@@ -18,7 +18,7 @@ mod roles;
 mod volumes;
 
 pub use archive::Archive;
-pub use draft::Draft;
+pub use draft::{Draft, Renewal};
 pub use layout::{Connected, Layout};
 pub use proposal::Proposal;
 

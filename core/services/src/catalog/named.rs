@@ -138,6 +138,7 @@ impl Draft<'_> {
             restarted_at: None,
             reclaimed: Vec::new(),
             place: place.into(),
+            renewal: None,
         };
         if let Some(Some(_)) = self.volumes.insert(id, Some(wanted)) {
             self.report(Problem::new("/", "occurs more than once"), place);
@@ -329,7 +330,10 @@ fn check_writers(name: &str, layout: &Layout<'_>, proposal: &Proposal) -> Result
 fn check_handover(name: &str, proposal: &Proposal) -> Result<(), Error> {
     let ranked = || proposal.apps.iter().zip(&proposal.ranks);
     let mut previous = Vec::new();
-    for (app, rank) in ranked().filter(|(app, _)| app.after.is_some()) {
+    // The run of a step ends by itself.
+    let is_service = |definition: &Arc<Definition>| !definition.app.is_step();
+    let stays = ranked().filter(|(app, _)| app.after.is_some());
+    for (app, rank) in stays.filter(|(app, _)| app.before.as_ref().is_some_and(is_service)) {
         previous.extend(access_in(app.before.as_ref(), name).map(|access| (app, rank, access)));
     }
     for (next, next_rank) in ranked() {
@@ -340,7 +344,7 @@ fn check_handover(name: &str, proposal: &Proposal) -> Result<(), Error> {
             if *rank > next_rank && access.conflicts_with(wanted) {
                 return refuse(format!(
                     "{} cannot start until {} has stopped writing to the volume {name}, but its \
-                     dependencies deploy that app later. Change {} first.",
+                     dependencies deploy that app later. Change {} first, or scale it to 0.",
                     next.id, app.id, app.id
                 ));
             }

@@ -33,6 +33,8 @@ pub struct Proposal {
     /// The dependency rank of each entry in `apps`. An app's rank is higher than the ranks of all
     /// apps that it depends on.
     pub ranks: Vec<u32>,
+    /// Whether each app waits only for its own dependencies, instead of all apps of lower ranks.
+    pub follows_edges: bool,
     /// The earlier dependencies of the groups that differ; `None` for new groups.
     pub groups_before: Vec<(PathId, Option<Vec<PathId>>)>,
     /// Whether each of those groups enforced its role before the change. New groups are left out.
@@ -66,6 +68,7 @@ impl Draft<'_> {
         self.check_collisions();
         self.resolve_mounts();
         self.check_backup_apps();
+        self.check_awaited();
         if !self.problems.is_empty() {
             return Err(Error::Invalid(self.problems));
         }
@@ -77,6 +80,7 @@ impl Draft<'_> {
             apps: differences(catalog, core::mem::take(&mut self.apps), version)?,
             volumes: differences(catalog, core::mem::take(&mut self.volumes), version)?,
             ranks: Vec::new(),
+            follows_edges: false,
             groups_before: Vec::new(),
             enforced_before: Vec::new(),
             groups: BTreeMap::new(),
@@ -118,6 +122,8 @@ impl Draft<'_> {
         check_size(catalog, &proposal)?;
         proposal.chooses_roles = self.chooses_roles(&proposal);
         proposal.ranks = dependencies::ranks(catalog, &proposal)?;
+        let mut afters = proposal.apps.iter().filter_map(|app| app.after.as_ref());
+        proposal.follows_edges = afters.any(|after| after.app.follows_edges());
         named::check_mounts(catalog, &proposal)?;
         Ok(proposal)
     }
@@ -255,6 +261,7 @@ fn define(
         last_config_change_at: version,
         restarted_at: restarted_at.unwrap_or(version),
         assigned_ports,
+        run_order: wanted.renewal.and_then(|renewal| renewal.run_order),
     };
     // If the change replaces no tasks, it does not count as a configuration change, so the
     // definition keeps its `last_config_change_at`.
@@ -262,7 +269,7 @@ fn define(
         && before.restarted_at == definition.restarted_at
         && before.app.same_tasks(&definition.app)
     {
-        if before.app == definition.app {
+        if before.app == definition.app && wanted.renewal.is_none() {
             return Ok(Arc::clone(before));
         }
         definition.last_config_change_at = before.last_config_change_at;

@@ -20,6 +20,9 @@ pub struct Rollout {
     /// [`crate::Config::min_uptime`] for this app.
     #[serde(default)]
     pub min_uptime: Option<Duration>,
+    /// Whether a task gets no traffic until it has reached its minimum uptime.
+    #[serde(default)]
+    pub warms_up: bool,
 }
 
 /// The autoscaling settings of an app, which adjust its number of instances to its load.

@@ -1,7 +1,7 @@
 //! The definition of an app.
 
 use super::{
-    Autoscale, Backoff, BackupPolicy, HealthCheck, KillSelection, Naming, PathId, Pod,
+    Autoscale, Backoff, BackupPolicy, HealthCheck, KillSelection, Lifecycle, Naming, PathId, Pod,
     ReadinessCheck, Rollout, Routing, UnreachableStrategy, UpgradeStrategy,
 };
 use alloc::boxed::Box;
@@ -137,6 +137,9 @@ pub struct App {
     /// The app's aliases, and whether its instances have an identity.
     #[serde(default)]
     pub naming: Naming,
+    /// Whether the app is a step, and what it waits for.
+    #[serde(default)]
+    pub lifecycle: Lifecycle,
 }
 
 impl App {
@@ -236,6 +239,7 @@ impl App {
             routing: Routing::default(),
             backup: None,
             naming: Naming::default(),
+            lifecycle: Lifecycle::default(),
         }
     }
 
@@ -409,6 +413,7 @@ impl App {
             routing: _,
             backup: _,
             naming,
+            lifecycle,
         } = other;
         (id, cmd, args, user, env) == (&self.id, &self.cmd, &self.args, &self.user, &self.env)
             && (*cpus, *mem, *disk, *gpus) == (self.cpus, self.mem, self.disk, self.gpus)
@@ -417,6 +422,7 @@ impl App {
             && (linux, *tty, secrets) == (&self.linux, self.tty, &self.secrets)
             && (check, limits, pod) == (&self.check, &self.limits, &self.pod)
             && (*has_group_role, naming) == (self.has_group_role, &self.naming)
+            && lifecycle.restart == self.lifecycle.restart
             && same_members(constraints, &self.constraints)
             && *health_checks == self.health_checks
             && other.custom_executor() == self.custom_executor()

@@ -41,6 +41,11 @@ impl App {
                 "backup.restoreCommand or backup.test",
                 (self.backup.iter()).any(crate::BackupPolicy::needs_scratch_task),
             ),
+            (
+                "step, restartPolicy or dependsOn",
+                self.lifecycle != super::Lifecycle::default(),
+            ),
+            ("rollout.warmUp", self.rollout.warms_up),
             ("stableIdentity", self.naming.has_identity),
             ("aliases", !self.naming.aliases.is_empty()),
             (
@@ -61,6 +66,12 @@ impl App {
         used.map(|(name, _)| name).collect()
     }
 
+    /// Whether release 0.3.0 would run the app without its data or variables, or repeat a step.
+    pub(crate) fn needs_guard(&self) -> bool {
+        let is_sealed = (self.container.iter()).any(|own| own.options.sealed.is_some());
+        self.has_mounts() || self.is_step() || is_sealed
+    }
+
     /// Whether any of the app's mapped ports admits only the cluster's hosts.
     pub(crate) fn has_internal_port(&self) -> bool {
         self.ports.iter().any(|port| port.is_internal)
@@ -73,21 +84,27 @@ pub(crate) const GUARD_ALIAS: &str = "tepui-named-volumes";
 /// which the app waits.
 const GUARD_SECRET: &str = ".named-volumes-need-tepui-0.4";
 
+/// Like [`GUARD_SECRET`], for an app without mounts.
+const OTHER_GUARD_SECRET: &str = ".this-app-needs-tepui-0.4";
+
 impl Definition {
     /// Encodes the definition for its entry.
     ///
-    /// Release 0.3.0 ignores mounts. So a definition with mounts is stored with a file from a
+    /// Release 0.3.0 ignores mounts, steps and sealed values. So such an app gets a file from a
     /// secret that cannot exist. That release then leaves the app's tasks running but starts none,
     /// and rejects every change that would store the app again without replacing its container.
     pub(crate) fn to_entry(&self) -> Vec<u8> {
-        if !self.app.has_mounts() {
+        if !self.app.needs_guard() {
             return wire::encode(self);
         }
+        let secret = if self.app.has_mounts() {
+            GUARD_SECRET
+        } else {
+            OTHER_GUARD_SECRET
+        };
         let mut guarded = self.clone();
         let secrets = &mut Arc::make_mut(&mut guarded.app).secrets;
-        secrets
-            .sources
-            .insert(GUARD_ALIAS.into(), GUARD_SECRET.into());
+        secrets.sources.insert(GUARD_ALIAS.into(), secret.into());
         secrets.files.push((GUARD_ALIAS.into(), GUARD_ALIAS.into()));
         wire::encode(&guarded)
     }
@@ -96,7 +113,7 @@ impl Definition {
     /// exports, the secret stays, and the app still waits.
     pub(crate) fn of_entry(bytes: &[u8]) -> Result<Arc<Definition>, DecodeError> {
         let mut definition: Definition = wire::decode(bytes)?;
-        if definition.app.has_mounts() {
+        if definition.app.needs_guard() {
             let secrets = &mut Arc::make_mut(&mut definition.app).secrets;
             secrets.sources.remove(GUARD_ALIAS);
             secrets.files.retain(|(_, alias)| alias != GUARD_ALIAS);

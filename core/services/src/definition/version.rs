@@ -48,6 +48,10 @@ pub struct Definition {
     /// The service ports that the scheduler has chosen because the definition requested port 0.
     /// They are never required as host ports.
     pub assigned_ports: Vec<u16>,
+    /// Set if the deployment of this version must run the app, which is a step. It is the version
+    /// of the change that ordered the run, and stays the same if a forced change takes that over.
+    #[serde(default)]
+    pub run_order: Option<Version>,
 }
 
 impl Definition {

@@ -17,7 +17,7 @@ pub(super) struct Failure {
     plan: Arc<Deployment>,
     pub why: String,
     /// The apps that a rollback restores, ordered by id.
-    targets: Vec<AppDifference>,
+    pub targets: Vec<AppDifference>,
     with_failed_secrets: BTreeSet<PathId>,
 }
 
@@ -48,11 +48,17 @@ impl Deployments {
         if is_rolling_update && let Some(config) = service.config() {
             turn.order(app, Order::Distrust(config));
         }
-        let targets = turn.apps().auto_revert_targets(&plan, turn.now);
+        let running = self.locking(app)?;
+        let targets = if running.follows_edges {
+            running.targets_after_failure(app, reverts, turn.now, turn.apps())
+        } else {
+            turn.apps().auto_revert_targets(&plan, turn.now)
+        };
         if targets.is_empty() {
             // No app has a good version to roll back to.
             reverts = false;
         }
+        let needs_rollback = reverts || (running.follows_edges && !targets.is_empty());
         if is_rolling_update && has_unproven_secrets {
             turn.order(app, Order::DistrustSecrets { reverts });
         }
@@ -77,7 +83,7 @@ impl Deployments {
             targets,
             with_failed_secrets,
         });
-        if reverts {
+        if needs_rollback {
             return Some(Change::AutoRevert(id));
         }
         self.end_failed(None, turn);

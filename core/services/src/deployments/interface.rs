@@ -129,7 +129,10 @@ impl Deployments {
                 self.record_added_canaries(&plan.id, turn);
                 super::failure::dismiss(change, turn);
             }
-            Input::Converging(app) => self.load_rollout_plan(app, turn),
+            Input::Converging(app) => {
+                self.follow_edges(app, turn);
+                self.load_rollout_plan(app, turn);
+            }
             Input::ActionFinished(app) => self.finish_action(app, turn),
             Input::PromotionDue(app) => self.promote(app, turn),
             Input::Reverted(rollback) => self.end_failed(rollback, turn),
@@ -139,8 +142,15 @@ impl Deployments {
     pub fn request(&mut self, request: Request, turn: &mut Turn<'_>) -> Result<(), Error> {
         match request {
             Request::Cancel(id) => {
-                if self.get(&id).is_none() {
+                let Some(running) = self.get(&id) else {
                     return Err(Error::NoDeployment(id));
+                };
+                if let Some(step) = running.skipped_step(turn.apps()) {
+                    let message = alloc::format!(
+                        "Apps would get their new versions although the step {step} has not \
+                         completed. Roll the deployment back instead."
+                    );
+                    return Err(Error::invalid("/", message));
                 }
                 self.cancel(&id, None, turn);
                 Ok(())

@@ -19,6 +19,7 @@
 //! | [`plan`] | the conflicts and the steps of a change |
 //! | [`running`] | the stored records, and the locks |
 //! | [`steps`] | starting, advancing and cancelling |
+//! | [`edges`] | apps that wait only for their own dependencies |
 //! | [`rollout`] | pauses and promotions |
 //! | [`approval`] | pauses and pending promotions that outlive their deployment |
 //! | [`failure`] | failures, and automatic rollbacks |
@@ -26,6 +27,7 @@
 //! | [`views`] | queries |
 
 mod approval;
+mod edges;
 mod failure;
 mod interface;
 mod invariants;

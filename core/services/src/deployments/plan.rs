@@ -157,7 +157,8 @@ fn plan(
         } else {
             ActionKind::Scale
         };
-        ranks.entry(*rank).or_default().push(action(kind));
+        let rank = if proposal.follows_edges { 0 } else { *rank };
+        ranks.entry(rank).or_default().push(action(kind));
     }
     let steps = [stops, starts].into_iter().chain(ranks.into_values());
     Deployment {

@@ -31,8 +31,10 @@ pub(super) struct Running {
     #[serde(rename = "brakes")]
     pub(super) rollout_state: RolloutState,
     step: usize,
-    /// The apps whose action in this step is not finished.
-    open: BTreeSet<PathId>,
+    /// The apps whose action in this step has begun, and is not finished.
+    pub(super) open: BTreeSet<PathId>,
+    pub(super) follows_edges: bool,
+    pub(super) edges: super::edges::Edges,
 }
 
 /// The pauses, promotions and rollback flag of a deployment. The default value is not stored.
@@ -61,6 +63,8 @@ struct Record {
     enforced_before: EnforcedBefore,
     #[serde(default)]
     volumes_before: VolumesBefore,
+    #[serde(default)]
+    follows_edges: bool,
 }
 
 impl Record {
@@ -71,6 +75,7 @@ impl Record {
         groups_before: GroupsBefore,
         enforced: EnforcedBefore,
         volumes_before: VolumesBefore,
+        follows_edges: bool,
     ) -> Record {
         let versions = |app: &AppDifference| {
             let before = app.before.as_ref().map(|before| before.version);
@@ -85,6 +90,7 @@ impl Record {
             is_rollback: false,
             enforced_before: enforced,
             volumes_before,
+            follows_edges,
         }
     }
 }
@@ -175,6 +181,7 @@ impl Deployments {
                 record.groups_before,
                 record.enforced_before,
                 record.volumes_before,
+                record.follows_edges,
                 step,
             );
         }
@@ -199,6 +206,7 @@ impl Deployments {
         groups_before: GroupsBefore,
         enforced_before: EnforcedBefore,
         volumes_before: VolumesBefore,
+        follows_edges: bool,
         step: usize,
     ) {
         for action in plan.steps.iter().flatten() {
@@ -214,6 +222,8 @@ impl Deployments {
             rollout_state: RolloutState::default(),
             step,
             open: BTreeSet::new(),
+            follows_edges,
+            edges: super::edges::Edges::default(),
         };
         running.enter(step);
         self.running.insert(running.plan.id.clone(), running);
@@ -227,10 +237,17 @@ impl Deployments {
         groups_before: GroupsBefore,
         enforced_before: EnforcedBefore,
         volumes_before: VolumesBefore,
+        follows_edges: bool,
         turn: &mut Turn<'_>,
     ) {
         assert!(!plan.steps.is_empty(), "a deployment must have steps");
-        let record = Record::of(&plan, groups_before, enforced_before, volumes_before);
+        let record = Record::of(
+            &plan,
+            groups_before,
+            enforced_before,
+            volumes_before,
+            follows_edges,
+        );
         let id = plan.id.clone();
         turn.step.put(key(DEPLOYMENT, &id), wire::encode(&record));
         self.insert(
@@ -238,6 +255,7 @@ impl Deployments {
             record.groups_before,
             record.enforced_before,
             record.volumes_before,
+            follows_edges,
             0,
         );
         // A rollback needs the definitions.
@@ -253,7 +271,13 @@ impl Deployments {
             let groups = &running.groups_before;
             let enforced = &running.enforced_before;
             let volumes = running.volumes_before.clone();
-            let record = Record::of(&running.plan, groups.clone(), enforced.clone(), volumes);
+            let record = Record::of(
+                &running.plan,
+                groups.clone(),
+                enforced.clone(),
+                volumes,
+                running.follows_edges,
+            );
             writes.put(key(DEPLOYMENT, id), wire::encode(&record));
             if running.step > 0 {
                 writes.put(key(STEP, id), wire::encode(&running.step));
@@ -294,7 +318,7 @@ impl Deployments {
         let (id, _) = self.locks.get(app)?;
         let running = self.running.get_mut(id)?;
         let was_open = running.open.remove(app);
-        if was_open && running.open.is_empty() {
+        if was_open && running.open.is_empty() && running.edges.is_empty() {
             Some(id.clone())
         } else {
             None
@@ -341,6 +365,10 @@ impl Deployments {
     /// The deployment that locks an app.
     pub(super) fn locking(&self, app: &PathId) -> Option<&Running> {
         self.running.get(&self.locks.get(app)?.0)
+    }
+
+    pub(super) fn locking_mut(&mut self, app: &PathId) -> Option<&mut Running> {
+        self.running.get_mut(&self.locks.get(app)?.0)
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &Running> {

@@ -4,7 +4,7 @@ use super::failure::failed_deployment;
 use super::{Deployments, Order, Turn};
 use crate::api::{ActionKind, Deployment, DeploymentId, Event, Outcome};
 use crate::catalog::Proposal;
-use crate::definition::PathId;
+use crate::definition::{Awaited, PathId};
 use alloc::sync::Arc;
 
 impl Deployments {
@@ -34,6 +34,7 @@ impl Deployments {
             proposal.groups_before.clone(),
             proposal.enforced_before.clone(),
             volumes_before.collect(),
+            proposal.follows_edges,
             turn,
         );
         if self.begin_step(&plan.id, turn) {
@@ -45,10 +46,11 @@ impl Deployments {
     /// each app of the step. Returns true if the step is already finished, because it has nothing
     /// to wait for. The caller must then call `end_steps`, because no app will report the end of
     /// that step.
-    fn begin_step(&self, id: &DeploymentId, turn: &mut Turn<'_>) -> bool {
-        let Some(running) = self.get(id) else {
+    fn begin_step(&mut self, id: &DeploymentId, turn: &mut Turn<'_>) -> bool {
+        let Some(running) = self.running.get_mut(id) else {
             return false;
         };
+        running.hold_back(turn.apps().catalog, turn.apps().services, false);
         let plan = Arc::clone(&running.plan);
         let step = running.step();
         let is_finished = running.open().len() == 0;
@@ -56,7 +58,7 @@ impl Deployments {
         // A `Start` action only creates the app, which `deploy` has already done.
         for action in plan.steps[step]
             .iter()
-            .filter(|a| a.kind != ActionKind::Start)
+            .filter(|a| a.kind != ActionKind::Start && !running.edges.is_pending(&a.app))
         {
             // Activate the app's version from the catalog. That is this deployment's version,
             // because the deployment locks the app against other changes.
@@ -70,6 +72,7 @@ impl Deployments {
     /// step.
     pub(super) fn finish_action(&mut self, app: &PathId, turn: &mut Turn<'_>) {
         turn.order(app, Order::FinishAction);
+        self.release(app, Awaited::Completed, turn);
         if let Some(id) = self.close_action(app) {
             self.end_steps(&id, turn);
         }

@@ -21,10 +21,12 @@ impl Deployments {
         let running = self
             .get(id)
             .ok_or_else(|| Error::NoDeployment(id.clone()))?;
-        let targets = match change {
-            Change::AutoRevert(_) => apps.auto_revert_targets(&running.plan, now),
+        let mut targets = match (change, &self.failure) {
+            (Change::AutoRevert(_), Some(failure)) => failure.targets.clone(),
+            (Change::AutoRevert(_), None) => apps.auto_revert_targets(&running.plan, now),
             _ => apps.rollback_targets(&running.plan, now),
         };
+        running.keep_unreached(&mut targets, apps);
         let mut volumes = running.volumes_before.clone();
         volumes.retain(|(id, before)| {
             // A deployment does not lock volumes, and a later change of one is not undone.
@@ -45,7 +47,11 @@ impl Deployments {
 impl Apps<'_> {
     /// Returns the version to which an app can be rolled back: the newest one from before the
     /// change `app` that has had a ready task, and has neither failed nor been left unapproved.
-    fn last_good_version(self, app: &AppDifference, now: Now) -> Option<Arc<Definition>> {
+    pub(super) fn last_good_version(
+        self,
+        app: &AppDifference,
+        now: Now,
+    ) -> Option<Arc<Definition>> {
         self.last_good_version_except(app, None, now)
     }
 

@@ -34,9 +34,12 @@ impl Deployments {
         self.locks.get(app).is_some_and(|(_, restarts)| *restarts)
     }
 
-    /// The actions of all current steps, including those that are finished.
+    /// The actions of all current steps that have begun, including those that are finished.
     pub fn current_actions(&self) -> impl Iterator<Item = &Action> {
-        self.iter().flat_map(Running::actions)
+        self.iter().flat_map(|running| {
+            let actions = running.actions().iter();
+            actions.filter(|action| !running.edges.is_pending(&action.app))
+        })
     }
 
     /// The apps for whose actions the deployments wait.
@@ -74,6 +77,12 @@ impl Deployments {
         views
     }
 
+    /// Whether the deployment that locks `app` still waits for its dependencies.
+    pub fn is_pending(&self, app: &PathId) -> bool {
+        self.locking(app)
+            .is_some_and(|running| running.edges.is_pending(app))
+    }
+
     /// Explains that an app waits for an earlier step of its deployment, if it does. The sentence
     /// is shown to users who ask why the app's new version has not started.
     pub fn why_waiting_for_step(&self, id: &PathId, apps: Apps<'_>) -> Option<String> {
@@ -81,6 +90,9 @@ impl Deployments {
         let active = apps.services.get(id)?.active().map(|active| active.version);
         if active == apps.catalog.app(id).map(|wanted| wanted.version) {
             return None;
+        }
+        if let Some(why) = running.edges.why_pending(id) {
+            return Some(why);
         }
         let mut open = running.open();
         let first = open.next()?;

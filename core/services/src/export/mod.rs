@@ -170,7 +170,8 @@ pub fn redact(entries: &mut Entries, config: &Config) -> Result<(), DecodeError>
     for (name, value) in entries {
         let name = keys::unhidden(name);
         let redacted = if name.starts_with(keys::DEFINITION) {
-            let mut definition: Definition = wire::decode(value)?;
+            // Without its sealed values, an app must lose their guard too.
+            let mut definition = Arc::unwrap_or_clone(Definition::of_entry(value)?);
             let app = Arc::make_mut(&mut definition.app);
             let program = app.take_program();
             let known = programs.entry(app.id.clone()).or_default();
@@ -179,7 +180,7 @@ pub fn redact(entries: &mut Entries, config: &Config) -> Result<(), DecodeError>
             if index.is_none() {
                 known.push(program);
             }
-            wire::encode(&definition)
+            definition.to_entry()
         } else if name.starts_with(keys::TASK) {
             service::task_without_messages(value)?
         } else if name.starts_with(keys::SERVICE) {

@@ -202,6 +202,7 @@ impl App {
             has_group_role: _,
             routing: _,
             naming: _,
+            lifecycle: _,
             backup,
             pod,
         } = self;

@@ -3,13 +3,16 @@
 use super::{Apps, Routing};
 use crate::api::{Change, Error, Problem};
 use crate::catalog::Proposal;
-use crate::definition::PathId;
+use crate::definition::{Listener, PathId};
 use crate::{Config, balancer_labels};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use tepui_network::Zone;
+
+/// For each app.
+const PORTS_REPORTED_MAX: usize = 20;
 
 impl Routing {
     /// Checks a change before it is committed.
@@ -36,12 +39,7 @@ impl Routing {
     ) -> Result<(), Error> {
         let mut problems = Vec::new();
         let mut report = |id: &PathId, path: &str, message: String| {
-            let is_one_app = matches!(change, Change::Apps { apps, .. } if apps.len() == 1);
-            if is_one_app {
-                problems.push(Problem::new(path, message));
-            } else {
-                problems.push(Problem::new("/", format!("{id}: {message}")));
-            }
+            problems.push(problem_in(change, id, Problem::new(path, message)));
         };
         let network = &self.network;
         let mut count = network.apps().len();
@@ -125,7 +123,6 @@ fn check_published_ports(
     proposal: &Proposal,
     config: &Config,
 ) -> Result<(), Error> {
-    let is_one_app = matches!(change, Change::Apps { apps, .. } if apps.len() == 1);
     let mut problems = Vec::new();
     for app in &proposal.apps {
         let Some(after) = &app.after else { continue };
@@ -134,21 +131,39 @@ fn check_published_ports(
             None => BTreeSet::new(),
         };
         let wanted = config.forbidden_ports(&after.app);
-        let Some(&port) = wanted.difference(&kept).next() else {
-            continue;
-        };
-        let why = config.why_not_publishable(port);
-        problems.push(if !is_one_app {
-            Problem::new("/", format!("{}: {why}", app.id))
-        } else if balancer_labels::ports(&after.app.labels).any(|own| own == port) {
-            Problem::new("/labels", why)
-        } else {
-            Problem::new("/publish", why)
-        });
+        for &port in wanted.difference(&kept).take(PORTS_REPORTED_MAX) {
+            let published = after.app.routing.published.iter();
+            let index = published
+                .map(|one| &one.listener)
+                .position(|one| *one == Listener::Tcp(port));
+            let path = match (index, change) {
+                _ if balancer_labels::ports(&after.app.labels).any(|own| own == port) => {
+                    "/labels".into()
+                }
+                (Some(index), Change::Group { .. }) => format!("/publish({index})"),
+                _ => String::from("/publish"),
+            };
+            let problem = Problem::new(path, config.why_not_publishable(port));
+            problems.push(problem_in(change, &app.id, problem));
+        }
     }
     if problems.is_empty() {
         Ok(())
     } else {
         Err(Error::Invalid(problems))
     }
+}
+
+/// Makes the path of a problem in the app `id` relative to the whole request.
+fn problem_in(change: &Change, id: &PathId, problem: Problem) -> Problem {
+    let index = match change {
+        Change::Apps { apps, .. } if apps.len() == 1 => return problem,
+        Change::Group { group, .. } => group.apps.iter().flatten().position(|app| app.id == *id),
+        _ => None,
+    };
+    let path = match index {
+        Some(index) => format!("/apps({index}){}", problem.path),
+        None => String::from("/"),
+    };
+    Problem::new(path, format!("{id}: {}", problem.message))
 }

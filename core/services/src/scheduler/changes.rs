@@ -60,6 +60,11 @@ impl Services {
         changed
             .hints
             .extend(self.missing_secrets(&proposal).map(Hint::from));
+        changed.hints.extend(
+            super::steps::hints(change, &proposal)
+                .into_iter()
+                .map(Hint::from),
+        );
         let about_routes = self.routing.hints(&proposal, self.apps_for_routing());
         changed
             .hints
@@ -159,7 +164,16 @@ impl Services {
     /// This is the first stage of every change to apps or groups. The result is then committed and
     /// deployed, or only examined for a dry run or a permission check.
     pub(super) fn propose(&self, change: &Change, now: Now) -> Result<Proposal, Error> {
-        self.propose_with(change, now, &|_| ())
+        let proposal = self.propose_with(change, now, &|_| ())?;
+        let renewals = self.renewals(change, &proposal)?;
+        if renewals.is_empty() {
+            return Ok(proposal);
+        }
+        self.propose_with(change, now, &|draft| {
+            for (id, renewal) in &renewals {
+                draft.renew(id, *renewal);
+            }
+        })
     }
 
     /// Like [`Self::propose`], with the further changes that `extend` adds.
@@ -231,6 +245,10 @@ impl Services {
             // Scale all apps in one step. The tasks are killed immediately, so an app that waited
             // for a later step would replace them.
             proposal.ranks.fill(0);
+            // Apps that it takes over from another deployment must still wait for their steps.
+            let mut apps = proposal.apps.iter();
+            proposal.follows_edges &=
+                apps.any(|app| self.deployments.unfinished_beside(&app.id).next().is_some());
         }
         Ok(proposal)
     }

@@ -84,6 +84,7 @@ impl Services {
             let id = &task.id;
             let why = match to {
                 _ if app.is_bound_to_host() => "has a volume: use tepui volumes move",
+                _ if app.is_step() => "is a step, and cannot move: wait until it has ended",
                 _ if app.every_agent => "belongs to an app on every agent, and cannot move",
                 Some(to) if *to == task.agent.id => "runs on that agent already",
                 _ => continue,

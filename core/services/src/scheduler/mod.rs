@@ -30,6 +30,7 @@ mod requests;
 mod roles;
 mod routing;
 mod secrets;
+mod steps;
 mod volumes;
 
 use crate::api::{ActionKind, Answer, Change, Notices, Output, ProcedureRequest, Request};
@@ -335,8 +336,9 @@ impl Replicated for Services {
         let mut catalog = Catalog::restore(config, entries)?;
         let mut shared = Shared::new(config, term, &rng);
         shared.restore_balancers(now, entries);
-        let deployments = Deployments::restore(entries, &mut catalog.archive)?;
+        let mut deployments = Deployments::restore(entries, &mut catalog.archive)?;
         let mut services = service::restore(now, entries, &mut catalog.archive, &mut shared)?;
+        deployments.restore_edges(&catalog, &services);
         for action in deployments.current_actions() {
             match services.get_mut(&action.app) {
                 Some(service) => service.resume(action.kind, now.mono),

@@ -49,6 +49,8 @@ impl Services {
         // version.
         let is_autoscaled =
             definition.app.autoscale.is_some() && service.active() == Some(definition);
+        let is_active = service.active() == Some(definition);
+        let has_failed = service.why_step_failed().is_some();
         Some(AppView {
             instances: if is_autoscaled {
                 service.wanted() as u32
@@ -66,6 +68,13 @@ impl Services {
                 .map(|plan| plan.id.clone()),
             last_failure: service.last_failure().cloned(),
             notices: self.notices.get(id).cloned(),
+            completed: if is_active && !has_failed {
+                service.completed()
+            } else {
+                0
+            },
+            is_pending: self.deployments.is_pending(id),
+            step_run: service.step_run().cloned(),
         })
     }
 
@@ -229,6 +238,7 @@ impl Services {
             .or_else(|| self.why_pending(now, id))
             .or_else(|| self.volumes.why_data_conflict(id, apps))
             .or_else(|| self.why_deployment_failed(id))
+            .or_else(|| service.why_step_failed())
             .or_else(|| service.why_scaled(now))
             .or_else(|| self.volumes.why_no_backup(id, apps));
         let latest = self.catalog.app(id);

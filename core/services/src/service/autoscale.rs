@@ -124,7 +124,7 @@ impl Service {
             .active
             .as_ref()
             .map_or(0, |definition| definition.app.instances);
-        self.scaled.unwrap_or(defined) as usize
+        self.scaled.unwrap_or(defined - self.completed()) as usize
     }
 
     /// Returns the autoscaling rules, or `None` if the app has none or is suspended.

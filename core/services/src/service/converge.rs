@@ -48,7 +48,9 @@ impl Service {
         self.is_refilling = false;
         self.stop_if_held(cx);
         let app = &*active.app;
-        let is_finished = if app.every_agent && app.instances > 0 {
+        let is_finished = if app.is_step() {
+            self.converge_step(cx)
+        } else if app.every_agent && app.instances > 0 {
             self.converge_every_agent(app, cx)
         } else if app.naming.has_identity {
             self.converge_numbers(cx);

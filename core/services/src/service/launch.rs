@@ -154,6 +154,10 @@ impl Service {
         // Remember the step's budget. Each launch spends one unit of it, so a lower budget
         // afterwards shows that something was launched.
         let before = *cx.budget;
+        if active.app.is_step() && !(self.is_step_due() && self.tasks.all().is_empty()) {
+            // The step may not have converged since its launch or the end of its deployment.
+            self.missing = 0;
+        }
         let is_enlarged = self.enlarge_reservations(&queued.needs, cx);
         if self.numbers_volumes(&cx.shared.config) {
             self.number_volumes(cx);
@@ -398,6 +402,7 @@ impl Service {
             self.use_reservation(key, &task, &placement.resources, cx);
         }
         self.record_writer(definition, cx);
+        self.record_run(&task, cx);
         // A rolling update of an every-agent app may be waiting for this launch on the agent.
         self.remove_vacancy(&task.agent.id, cx);
         self.add_task(Arc::clone(&task), cx.now, cx.shared);

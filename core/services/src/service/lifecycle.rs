@@ -2,6 +2,7 @@
 
 use super::backoff::elapsed;
 use super::checks::why_killed;
+use super::completion::may_complete;
 use super::uptime::min_uptime;
 use super::{Context, Service, Shared, Timer, record};
 use crate::api::{Event, KillCause, Task};
@@ -210,7 +211,10 @@ impl Service {
         // Back off only if this version is launched again. While a rolling update waits for
         // approval, that includes outdated tasks.
         let is_relaunched = !task.is_outdated || self.awaits_approval();
-        let backs_off = is_unexpected && !is_external && is_relaunched && !task.is_inactive;
+        let is_complete =
+            task.definition.app.is_step() || (status.state == S::Finished && may_complete(&task));
+        let backs_off =
+            is_unexpected && !is_external && is_relaunched && !task.is_inactive && !is_complete;
         if backs_off || is_unhealthy {
             self.record_crash(&task);
         }
@@ -265,6 +269,7 @@ impl Service {
             }
         }
         self.review_config_after_exit(&task, cx);
+        self.record_completion(&task, cx);
         self.vacate_reservation(&task, cx);
         self.record_vacancy(&task, cx);
         // Without this task, the constraints may allow agents that they ruled out before.
@@ -400,7 +405,11 @@ impl Service {
             return;
         }
         if task.state() == TaskState::Running {
+            let warms_up = task.definition.app.rollout.warms_up;
             self.update(task_id, cx, |task| task.awaits_min_uptime = false);
+            if warms_up {
+                cx.emit(Event::RoutesChanged(Some(self.id.clone())));
+            }
             return;
         }
         match self.next_stage(task, cx.now, cx.shared) {
@@ -436,7 +445,7 @@ impl Service {
         let app = &task.definition.app;
         // A task of an every-agent app cannot move to another agent, but it may be stopped anyway,
         // because that loses no data.
-        let can_move = !app.is_bound_to_host() && !app.every_agent;
+        let can_move = !app.is_bound_to_host() && !app.every_agent && !app.is_step();
         let loses_nothing = app.every_agent;
         // A move that a user requested also sets `is_evacuating`, so do not clear that flag while
         // such a move is in progress.

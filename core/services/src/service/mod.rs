@@ -8,6 +8,7 @@ mod autoscale;
 mod backoff;
 mod checks;
 mod claim;
+mod completion;
 mod context;
 mod converge;
 mod crash_loop;
@@ -131,6 +132,7 @@ pub struct Service {
     mounting: mounts::Mounting,
     /// The configuration of the last task that was launched with a writable named volume.
     last_writer: Option<Version>,
+    completion: completion::Completion,
 }
 
 impl Service {
@@ -165,6 +167,7 @@ impl Service {
             numbers: identity::Numbers::default(),
             mounting: mounts::Mounting::default(),
             last_writer: None,
+            completion: completion::Completion::default(),
         }
     }
 
@@ -205,6 +208,7 @@ impl Service {
             &self.unproven,
             &self.distrusted,
             self.last_writer,
+            &self.completion,
         );
         let secrets = (&self.secrets, &self.secret_state);
         let scaling = (self.scaled, self.metrics.reporters());
@@ -281,6 +285,7 @@ impl Service {
         }
         self.adapt_autoscaling(before.as_deref());
         self.review_number_order();
+        self.review_completion(before.as_deref());
         let config = |definition: &Arc<Definition>| definition.last_config_change_at;
         if before.as_ref().map(config) != self.active.as_ref().map(config) {
             self.on_new_config(before, cx);

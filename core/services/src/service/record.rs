@@ -53,6 +53,8 @@ struct ServiceRecord {
     number_order: NumberOrder,
     #[serde(default)]
     last_writer: Option<Version>,
+    #[serde(default)]
+    completion: super::completion::Completion,
 }
 
 /// The stored form of a [`Task`].
@@ -246,6 +248,7 @@ impl Service {
             volume_numbers: self.numbers.of_volumes().clone(),
             number_order: self.numbers.order().clone(),
             last_writer: self.last_writer,
+            completion: self.completion.clone(),
         };
         writes.put(key(SERVICE, &self.id), wire::encode(&record));
     }
@@ -281,6 +284,7 @@ pub fn restore(
             .and_then(|stored| stored.load(&id, archive));
         service.secret_state = record.secret_state;
         service.last_writer = record.last_writer;
+        service.completion = record.completion;
         service.numbers = Numbers::restore(record.volume_numbers, record.number_order);
         service.restore_delay(record.delay, now, shared);
         services.insert(id, service);

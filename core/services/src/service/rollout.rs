@@ -248,7 +248,8 @@ impl Service {
             ready,
             canaries_are_ready: self.canaries() > 0 && self.canaries_are_ready(),
             // An every-agent app has no fixed number of instances to reach.
-            all_are_ready: !is_every_agent && ready >= self.wanted(),
+            // A step that runs has not finished.
+            all_are_ready: !is_every_agent && !self.is_step() && ready >= self.wanted(),
         }
     }
 
@@ -256,6 +257,9 @@ impl Service {
     /// now fail or be promoted. Otherwise returns `None`, and sets a timer for when that is due.
     /// Call this after [`Self::converge`] if the action is not finished.
     pub fn evaluate_rollout(&mut self, cx: &mut Context<'_>) -> Option<Verdict> {
+        if let Some(cause) = self.step_failure() {
+            return Some(Verdict::Fail(cause));
+        }
         let progress = self.progress();
         let wanted = self.wanted();
         let now = cx.now.mono;

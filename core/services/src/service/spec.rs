@@ -68,6 +68,7 @@ pub fn needs(definition: &Definition, config: &Config) -> Needs {
         limits: _,
         routing: _,
         naming: _,
+        lifecycle: _,
         backup: _,
     } = app;
     Needs {

@@ -176,14 +176,27 @@ impl Service {
             }
         };
         add(starting, "still starting");
+        if self.is_step() {
+            add(
+                count(Condition::Running) + count(Condition::Ready),
+                "running the step",
+            );
+        }
         let running = self
             .tasks
             .least_useful(|c| c.condition == Condition::Running);
         let example = running.and_then(|members| self.tasks.get(&members.last()?.1));
-        if let Some(task) = example {
+        if let Some(task) = example.filter(|_| !self.is_step()) {
             add(count(Condition::Running), &why_not_ready(task));
         }
-        add(count(Condition::Unreachable), "on an unreachable agent");
+        let unreachable = match self.is_step() {
+            true => {
+                "on an unreachable agent, and may still run the step (if that host is off for \
+                     good, run `tepui mark-gone`)"
+            }
+            false => "on an unreachable agent",
+        };
+        add(count(Condition::Unreachable), unreachable);
         let ending = self.tasks.members(|c| c.condition == Condition::Ending);
         let absent = Vec::from_iter(ending.filter(|task| self.holds_number_in_absence(task)));
         add(count(Condition::Ending) - absent.len(), "being killed");
@@ -196,7 +209,8 @@ impl Service {
             add(absent.len(), &what);
         }
         let is_old = self.old_task_filter();
-        let is_outdated = |class: Class| class.is_instance() && class.is_outdated;
+        let is_outdated =
+            |class: Class| class.is_instance() && class.is_outdated && !self.is_step();
         add(
             self.tasks.count(|c| c.is_instance() && is_old(c)),
             "to be replaced",

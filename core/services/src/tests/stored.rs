@@ -57,9 +57,9 @@ fn a_deployment_continues_with_or_without_the_field_that_some_builds_had() {
         let (_, stored) = entries
             .find(|(key, _)| key.starts_with(DEPLOYMENT))
             .unwrap();
-        // Replace the record's end, from `is_rollback` (its third-to-last byte) on. Then correct
+        // Replace the record's end, from `is_rollback` (its fourth-to-last byte) on. Then correct
         // the record's length, which is the byte after the format version.
-        let mut bytes = [&stored[..stored.len() - 3], is_rollback].concat();
+        let mut bytes = [&stored[..stored.len() - 4], is_rollback].concat();
         assert_eq!(usize::from(stored[2]), stored.len() - 3);
         bytes[2] = (bytes.len() - 3) as u8;
         *stored = bytes.into();

@@ -24,7 +24,7 @@ pub use group::{GroupMember, GroupSpec, SharedDirectory, TaskAmounts};
 pub use limits::{Limit, ResourceLimits};
 pub use mount::Mount;
 pub use options::{
-    ConfigFile, ContainerOptions, ExtraHost, OptionProblem, Surroundings, Tmpfs, Ulimit,
+    ConfigFile, ContainerOptions, ExtraHost, OptionProblem, Sealed, Surroundings, Tmpfs, Ulimit,
 };
 pub use ports::{Port, Protocol, SERVICE_PORT_LABEL, port_variables, variable_name};
 pub use secrets::{FileAccess, SecretVersions, Secrets};

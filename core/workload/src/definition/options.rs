@@ -42,6 +42,31 @@ pub struct ContainerOptions {
     pub files: BTreeMap<String, ConfigFile>,
     /// Whether the task is killed when a persistent volume outgrows its size.
     pub enforces_volume_size: bool,
+    /// Variables and files that are encrypted in the definition.
+    #[serde(default)]
+    pub sealed: Option<Sealed>,
+}
+
+/// Variables and files of which only the names are readable. The masters have encrypted them, and
+/// the agent decrypts them just before the container starts.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sealed {
+    /// The id of the app for which they were encrypted. Using them needs the permission to deploy
+    /// that app.
+    pub app: String,
+    /// The variables of `data` that the task gets. They override all others.
+    pub variables: BTreeSet<String>,
+    /// The absolute paths of the files and directories of `data` that are mounted.
+    pub paths: BTreeSet<String>,
+    /// The encrypted values, in Base64. Equal values of one app have equal data.
+    pub data: String,
+}
+
+impl Sealed {
+    /// The most bytes that can be sealed for one app.
+    pub const BYTES_MAX: usize = 360 << 10;
+    /// The longest `data`.
+    pub const DATA_BYTES_MAX: usize = (Sealed::BYTES_MAX + 1024) / 3 * 4;
 }
 
 impl ContainerOptions {

@@ -2,7 +2,7 @@
 
 use super::text;
 use crate::{
-    ConfigFile, Container, ContainerOptions, ExtraHost, Probe, TaskSpec, Tmpfs, Ulimit,
+    ConfigFile, Container, ContainerOptions, ExtraHost, Probe, Sealed, TaskSpec, Tmpfs, Ulimit,
     VolumeSource,
 };
 use alloc::boxed::Box;
@@ -27,6 +27,7 @@ pub(super) fn add(spec: &TaskSpec, container: &Container, out: &mut v1::Containe
         stop_signal,
         extra_hosts,
         files,
+        sealed,
         // The caller sets it, because Docker Engine takes it too.
         hostname: _,
         // This one belongs to `ContainerInfo::volume_options`.
@@ -56,6 +57,7 @@ pub(super) fn add(spec: &TaskSpec, container: &Container, out: &mut v1::Containe
         default_variables: spec.default_variables.clone(),
         checks_as_image: checks_as_image.then_some(true),
         follows_docker: follows_docker.then_some(true),
+        sealed: sealed.as_ref().map(self::sealed),
     };
     out.options = unless_empty(options);
 }
@@ -152,5 +154,16 @@ fn file((path, file): (&String, &ConfigFile)) -> container_options::File {
         content: text(content),
         owner: owner.clone(),
         mode: *mode,
+    }
+}
+
+fn sealed(sealed: &Sealed) -> container_options::Sealed {
+    let name = format!("{}{}", tepui_core::access::SEALING_KEY_PREFIX, sealed.app);
+    container_options::Sealed {
+        key: Some(super::secrets::reference_to(&name)),
+        variables: sealed.variables.iter().cloned().collect(),
+        paths: sealed.paths.iter().cloned().collect(),
+        data: text(&sealed.data),
+        opened_files: None,
     }
 }

@@ -5,14 +5,18 @@ use crate::Secrets;
 use tepui_mesos_v1::v1::{self, environment, secret, volume::source};
 
 fn reference(secrets: &Secrets, alias: &str) -> Option<v1::Secret> {
-    Some(v1::Secret {
+    secrets.name_of(alias).map(reference_to)
+}
+
+pub(super) fn reference_to(name: &str) -> v1::Secret {
+    v1::Secret {
         r#type: Some(secret::Type::Reference),
         reference: Some(secret::Reference {
-            name: text(secrets.name_of(alias)?),
+            name: text(name),
             key: None,
         }),
         value: None,
-    })
+    }
 }
 
 /// Adds the secret variables to a command. Health checks need none, because they inherit their

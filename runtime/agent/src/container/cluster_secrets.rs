@@ -4,6 +4,7 @@
 
 use super::kind::{self, Kind};
 use super::launch::Containers;
+use super::sealed;
 use super::stop::{DESTROYED, Stop};
 use axum::http::StatusCode;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use tepui_core::ids::TaskId;
 use tepui_core::model::{Reason, TaskInfo, Termination};
 use tepui_http::cluster;
 use tepui_mesos::secrets::{Secrets, name_of, names};
-use tepui_mesos::v1::{self, secret};
+use tepui_mesos::v1;
 use tepui_security::secrets::{FETCH, Fetch, Values};
 use tokio::time::Instant;
 
@@ -47,6 +48,7 @@ impl Containers {
         if self.resolve(launch, task_id, &mut described, stop).await? {
             check_variables(described.command.as_ref())?;
         }
+        sealed::open(&mut described)?;
         Ok(described)
     }
 
@@ -125,12 +127,7 @@ impl Containers {
         info.each(&mut |secret| {
             let name = secret.reference.as_ref().map(name_of);
             if let Some(value) = name.and_then(|name| values.get(&name)) {
-                let data = Some(value.0.clone());
-                *secret = v1::Secret {
-                    r#type: Some(secret::Type::Value),
-                    value: Some(secret::Value { data }),
-                    reference: None,
-                };
+                *secret = sealed::secret_with(value.0.clone());
             }
         });
         Ok(!values.is_empty())

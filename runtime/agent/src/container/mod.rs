@@ -62,6 +62,7 @@ pub mod registry;
 pub mod roots;
 pub mod run_dir;
 pub mod sandbox;
+mod sealed;
 pub mod secrets;
 pub mod session;
 pub mod settings;

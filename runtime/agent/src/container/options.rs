@@ -61,6 +61,7 @@ pub(super) fn apply(
         files,
         checks_as_image,
         follows_docker,
+        sealed,
         // Applied with the program.
         entrypoint: _,
         command: _,
@@ -105,12 +106,15 @@ pub(super) fn apply(
     spec.mounts
         .extend(tmpfs.iter().map(|one| directory(one, root)));
     spec.mounts.extend(files.iter().map(file));
+    if let Some(sealed) = sealed {
+        spec.mounts.extend(super::sealed::mounts(sealed, root)?);
+    }
     Ok(())
 }
 
 /// Whether these options need [`sort_mounts`].
 pub(super) fn need_sorted_mounts(options: &v1::ContainerOptions) -> bool {
-    options.follows_docker == Some(true) || !options.tmpfs.is_empty()
+    options.follows_docker == Some(true) || !options.tmpfs.is_empty() || options.sealed.is_some()
 }
 
 /// Sorts the `mounts` of a definition so that none hides one inside it. Those in the `sandbox` come

@@ -265,6 +265,7 @@ pub(super) fn uncovered(declared: &[String], mounts: &[Mount]) -> Vec<String> {
             Mount::Bind(bind) => path.starts_with(&bind.target),
             // An author who mounts a tmpfs there has chosen not to keep the files.
             Mount::Tmpfs(tmpfs) => path.starts_with(&tmpfs.target),
+            Mount::Directory(directory) => path.starts_with(&directory.target),
             _ => false,
         })
     };

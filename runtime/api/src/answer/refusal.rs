@@ -1,6 +1,6 @@
 use super::{Context, FileError, Need, Response, json};
 use crate::act::Preview;
-use crate::error::{ErrorBody, ErrorCode, Mismatch};
+use crate::error::{ErrorBody, ErrorCode, InvalidField, Mismatch};
 use crate::query::Problem;
 use crate::rights::{Object, Verb};
 use crate::routes::Method;
@@ -47,6 +47,8 @@ pub enum Refusal {
     Filter(Problem),
     /// A form or its JSON is not valid.
     Invalid(String),
+    /// A group's definition is not valid. Holds the message, and the mistakes that it lists.
+    InvalidGroup(String, Vec<InvalidField>),
     /// The request's JSON has an action or a field that this release does not have.
     Unsupported(String),
     /// A deployment locks the app, and the change is not forced.
@@ -87,7 +89,9 @@ impl Refusal {
             Refusal::UnknownRoute(..) => ErrorCode::UnknownRoute,
             Refusal::WrongMethod(_) => ErrorCode::MethodNotAllowed,
             Refusal::Filter(_) => ErrorCode::InvalidFilter,
-            Refusal::Invalid(_) | Refusal::File(FileError::Invalid(_)) => ErrorCode::InvalidRequest,
+            Refusal::Invalid(_)
+            | Refusal::InvalidGroup(..)
+            | Refusal::File(FileError::Invalid(_)) => ErrorCode::InvalidRequest,
             Refusal::Unsupported(_) => ErrorCode::Unsupported,
             Refusal::DeploymentInProgress(_) => ErrorCode::DeploymentInProgress,
             Refusal::Unconfirmed(mismatch, _) => mismatch.code(),
@@ -109,6 +113,7 @@ impl Refusal {
     pub fn form_problem(&self) -> Option<&str> {
         match self {
             Refusal::Invalid(text)
+            | Refusal::InvalidGroup(text, _)
             | Refusal::DeploymentInProgress(text)
             | Refusal::Failed(text)
             | Refusal::SchedulerUnreachable(text)
@@ -139,6 +144,10 @@ impl Refusal {
             | Refusal::DeploymentInProgress(text) => {
                 error(text).with_next("Go back and correct it.")
             }
+            Refusal::InvalidGroup(text, fields) => ErrorBody {
+                fields: fields.clone(),
+                ..Refusal::Invalid(text.clone()).body(context)
+            },
             Refusal::Unconfirmed(mismatch, preview) => ErrorBody {
                 preview: Some(preview.clone()),
                 ..error(mismatch.text())

@@ -1,7 +1,7 @@
 //! Plans changes to apps. The effects of a change are determined by asking the scheduler for a dry
 //! run.
 
-use super::{Change, NAMED, Plan, REPLACES, compare, rollout, separation, volumes};
+use super::{Change, NAMED, Plan, REPLACES, compare, groups, rollout, separation, volumes};
 use crate::answer::Refusal;
 use crate::schedulers::apps::{absolute, definition_at, found, path, unknown};
 use crate::schedulers::definitions::{definition, lift_labels};
@@ -47,7 +47,7 @@ impl Sides {
             new: None,
             instances: current["instances"].as_u64(),
         };
-        if !current.is_null() && !matches!(change, Change::PutGroup { .. }) {
+        if !current.is_null() && !is_of_group(change) {
             sides.old = compare::stored_app(current);
         }
         if let Change::PutApp { definition } | Change::PutPod { definition } = change {
@@ -83,6 +83,13 @@ impl Sides {
     }
 }
 
+const fn is_of_group(change: &Change) -> bool {
+    matches!(
+        change,
+        Change::PutGroup { .. } | Change::DestroyGroup { .. }
+    )
+}
+
 pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Result<Plan, Stop> {
     let id = absolute(change.name());
     if let Change::Revert { version, .. } = change
@@ -114,6 +121,7 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Res
         Change::Restart { .. } => Call::new("POST", format!("{own}/restart"), None),
         Change::Destroy { wipe: true, .. } => Call::new("DELETE", format!("{own}?wipe=true"), None),
         Change::Destroy { .. } => Call::new("DELETE", own.clone(), None),
+        Change::DestroyGroup { .. } => Call::new("DELETE", path("groups", &id), None),
         Change::ResetDelay { .. } => return Ok(reset_delay(&id)),
         _ => return of_deployment(change, to),
     };
@@ -122,7 +130,7 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Res
         ..call.clone()
     };
     let current = match change {
-        Change::PutGroup { .. } => format!("{}?embed=group.groups", path("groups", &id)),
+        _ if is_of_group(change) => format!("{}?embed=group.groups", path("groups", &id)),
         _ => format!("{own}?embed=tepui"),
     };
     let [current, running, forced] = to.ask([
@@ -134,7 +142,11 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Res
         },
     ])?;
     let current = match change {
-        Change::PutGroup { .. } => current.is_success().then(|| current.parse()).transpose()?,
+        Change::PutGroup { .. } => {
+            forced.check_group()?;
+            current.is_success().then(|| current.parse()).transpose()?
+        }
+        Change::DestroyGroup { .. } => Some(current.read()?),
         Change::PutApp { .. } | Change::PutPod { .. } => found(current)?,
         _ => Some(found(current)?.ok_or_else(|| unknown(&id))?),
     };
@@ -154,11 +166,15 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Res
     }
     plan.warn(&report.hints);
     plan.is_paused = report.paused;
+    plan.planned.defaults.clone_from(&report.defaults);
     say_outcome(&mut plan, change, report.unchanged);
     if is_locked {
         plan.say("A deployment is in progress. It stops where it is, and this one takes over.");
     }
     say_effects(&mut plan, to, change, &current, sides, forced)?;
+    if let Change::PutGroup { definition } = change {
+        groups::say_exposure(&mut plan, definition, report.cluster_defaults());
+    }
     separation::describe(&mut plan, to, change, &current, &report)?;
     plan.planned.only_adds &= !is_locked && plan.planned.preview.ends == 0;
     plan.expect(&(current["version"].as_str(), is_locked));
@@ -310,6 +326,11 @@ fn may_take_over(change: &Change, app: Option<&Value>, locks: &[Deployment]) -> 
         true => app["tasksRunning"] == 0,
         false => app["tasksHealthy"] == 0,
     };
+    if let Change::DestroyGroup { group } = change {
+        let prefix = format!("{}/", absolute(group));
+        let mut apps = locks.iter().flat_map(|one| &one.apps);
+        return apps.all(|app| app.starts_with(&prefix));
+    }
     let ends_all = matches!(
         change,
         Change::Destroy { .. } | Change::Scale { instances: 0, .. }
@@ -334,7 +355,7 @@ fn is_listed_pod(app: &Value) -> bool {
 
 fn describe(change: &Change, id: &str, current: Option<&Value>, call: Call) -> Plan {
     let what = match change {
-        Change::PutGroup { .. } => format!("group {id}"),
+        _ if is_of_group(change) => format!("group {id}"),
         Change::PutPod { .. } => format!("pod {id}"),
         _ if current.is_some_and(is_listed_pod) => format!("pod {id}"),
         _ => format!("app {id}"),
@@ -355,7 +376,7 @@ fn describe(change: &Change, id: &str, current: Option<&Value>, call: Call) -> P
             let what = format!("{what} to version {}", short_version(version));
             (["Revert", "Reverted"], what)
         }
-        Change::Destroy { .. } => (["Destroy", "Destroyed"], what),
+        Change::Destroy { .. } | Change::DestroyGroup { .. } => (["Destroy", "Destroyed"], what),
         _ => (["Change", "Changed"], what),
     };
     let mut plan = Plan::new(words, &what, call);
@@ -365,6 +386,10 @@ fn describe(change: &Change, id: &str, current: Option<&Value>, call: Call) -> P
             plan.planned.preview.typed = Some(id.to_string());
             plan.say("Its definition and its versions are removed.");
         }
+        Change::DestroyGroup { .. } => {
+            plan.planned.preview.typed = Some(id.to_string());
+            plan.say("The definitions and versions of its apps are removed.");
+        }
         _ => {}
     }
     plan
@@ -372,7 +397,7 @@ fn describe(change: &Change, id: &str, current: Option<&Value>, call: Call) -> P
 
 /// Describes each action of a dry run.
 fn say_steps(plan: &mut Plan, reply: &Reply, change: &Change, sides: &Sides) -> Result<(), Stop> {
-    let DryRun { steps, .. } = reply.read()?;
+    let DryRun { steps, tepui } = reply.read()?;
     let actions: Vec<Action> = steps.into_iter().flat_map(|step| step.actions).collect();
     let before = sides.instances;
     let (after, wanted) = match change {
@@ -386,6 +411,9 @@ fn say_steps(plan: &mut Plan, reply: &Reply, change: &Change, sides: &Sides) -> 
     let mut effects = Vec::new();
     for Action { action, app } in &actions {
         let (ends, effect) = match (action.as_str(), before, after) {
+            ("ScaleApplication" | "RestartApplication", ..) if tepui.runs.contains(app) => {
+                (0, format!("Runs the step {app} once."))
+            }
             ("ScaleApplication", Some(before), Some(after)) if after < before => {
                 let count = counted(before - after, "instance");
                 (before - after, format!("Stops {count} of {app}."))

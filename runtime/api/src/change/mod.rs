@@ -6,7 +6,9 @@ mod compare;
 pub mod data;
 pub(crate) mod differences;
 mod fit;
+mod groups;
 mod jobs;
+mod plan;
 mod queue;
 mod rollout;
 mod routing;
@@ -16,6 +18,7 @@ mod tests;
 mod volumes;
 
 pub use compare::job_basis;
+pub(crate) use plan::Plan;
 pub use separation::DataEffect;
 
 use crate::act::Preview;
@@ -23,22 +26,15 @@ use crate::answer::{Context, Refusal};
 use crate::query::start;
 use crate::rights::{Object, Verb};
 use crate::schedulers::apps::blame_id;
-use crate::schedulers::editor::is_empty;
 use crate::schedulers::named_volumes;
-use crate::schedulers::{Api, Call, ChangeReport, Connection, Scheduler, Stop, absolute};
-use differences::{Difference, below, different_keys};
+use crate::schedulers::{Api, Connection, Scheduler, Stop, absolute};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use std::hash::{DefaultHasher, Hash, Hasher};
-use std::mem::discriminant;
 use tepui_documents::{Kind, unknown_keys};
 use tepui_formats::short::{self, Expanded};
 
 /// The maximum number of apps or keys listed individually.
 const NAMED: usize = 10;
-
-/// The settings whose keys the user chooses.
-const MAPS: [&str; 4] = ["env", "environment", "labels", "secrets"];
 
 const REPLACES: &str = "It already exists. Its whole definition is replaced, and omitted \
                         settings are reset to their defaults.";
@@ -76,6 +72,8 @@ pub enum Change {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         wipe: bool,
     },
+    /// Stop and remove all apps of a group or a Compose project. Its named volumes stay.
+    DestroyGroup { group: String },
     /// Promote the canaries and continue the deployment. As for `pause` and `resume`, `app` can
     /// also be a group or a deployment id.
     Promote {
@@ -253,6 +251,9 @@ pub struct Planned {
     /// The scheduler's warnings about settings that are valid, but probably unintended.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hints: Vec<String>,
+    /// For a change of apps: the release whose defaults the cluster has, unless that is 0.3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub defaults: Option<String>,
     /// The volumes that the change leaves behind, and those that start empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub data: Vec<DataEffect>,
@@ -287,21 +288,6 @@ pub struct Done {
     /// The same as in the preview.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub data: Vec<DataEffect>,
-}
-
-/// A validated change, together with the scheduler request that applies it.
-pub(crate) struct Plan {
-    pub planned: Planned,
-    call: Call,
-    /// Additional requests to send after `call`.
-    further: Vec<Call>,
-    apps: Vec<String>,
-    /// The existing deployment that the change continues, if it does not start a new one.
-    continued: Done,
-    /// Whether the deployment begins paused.
-    is_paused: bool,
-    /// Whether `call` starts an operation.
-    starts_operation: bool,
 }
 
 impl Change {
@@ -410,9 +396,10 @@ impl Change {
     #[must_use]
     pub fn object(&self) -> Object {
         match self {
-            Change::PutGroup { .. } | Change::Rollback { .. } | Change::Cancel { .. } => {
-                Object::All
-            }
+            Change::PutGroup { .. }
+            | Change::DestroyGroup { .. }
+            | Change::Rollback { .. }
+            | Change::Cancel { .. } => Object::All,
             // The scheduler checks the submission's name and its submitter.
             Change::CancelSubmission { .. } | Change::RetrySubmission { .. } => Object::All,
             _ if self.is_of_named_volume() => named_volumes::object(self.name()),
@@ -449,6 +436,7 @@ impl Change {
             | Change::ImportVolume { app, .. }
             | Change::ConvertVolume { app, .. }
             | Change::ResetDelay { app } => app,
+            Change::DestroyGroup { group } => group,
             Change::Rollback { deployment } | Change::Cancel { deployment } => deployment,
             Change::RunJob { job }
             | Change::Disable { job }
@@ -480,7 +468,9 @@ impl Change {
             (Change::CancelSubmission { .. } | Change::RetrySubmission { .. }, _) => {
                 of.link(&["queue", name], &[])
             }
-            (Change::PutGroup { .. }, _) => of.link(&[list], &[("q", name)]),
+            (Change::PutGroup { .. } | Change::DestroyGroup { .. }, _) => {
+                of.link(&[list], &[("q", name)])
+            }
             (Change::RunJob { .. }, _) => of.link(&[list, name], &[]),
             _ if may_be_absent => of.link(&[list], &[]),
             (_, Api::Marathon) => of.link(&[list, name.trim_start_matches('/')], &[]),
@@ -544,143 +534,5 @@ impl Change {
         }
         plan.planned.warning = self.ignored_keys();
         Ok(plan)
-    }
-}
-
-impl Plan {
-    /// Creates a plan. `verb` starts the confirmation question, `past` starts the result message,
-    /// and `what` completes both.
-    fn new([verb, past]: [&str; 2], what: &str, mut call: Call) -> Plan {
-        let what = start(what, 300);
-        call.done = Some(format!("{past} {what}."));
-        let preview = Preview {
-            title: format!("{verb} {what}?"),
-            button: verb.to_string(),
-            ..Preview::default()
-        };
-        Plan {
-            planned: Planned {
-                preview,
-                only_adds: ["Create", "Run"].contains(&verb),
-                ..Planned::default()
-            },
-            call,
-            further: Vec::new(),
-            apps: Vec::new(),
-            continued: Done::default(),
-            is_paused: false,
-            starts_operation: false,
-        }
-    }
-
-    /// Whether the request repeats one that has succeeded, and so needs no confirmation.
-    pub const fn is_repeated(&self) -> bool {
-        self.continued.repeated
-    }
-
-    /// Adds the scheduler's hints.
-    fn warn(&mut self, hints: &[String]) {
-        let hints = hints.iter().take(2 * NAMED);
-        self.planned.hints = hints.map(|hint| start(hint, 1000).to_string()).collect();
-    }
-
-    fn say(&mut self, effect: impl Into<String>) {
-        self.planned.preview.effects.push(effect.into());
-    }
-
-    /// Records the state that must be unchanged when the operator confirms.
-    fn expect(&mut self, state: &impl Hash) {
-        let mut hasher = DefaultHasher::new();
-        (&self.call.path, state).hash(&mut hasher);
-        for effect in &self.planned.data {
-            effect.hash(&mut hasher);
-        }
-        self.planned.preview.expect = format!("{:016x}", hasher.finish());
-    }
-
-    /// Describes the differences between two definitions that both include their defaults. If
-    /// `written`, the user's text of `new`, has a changed setting, its spelling is shown.
-    fn say_differences(&mut self, [old, new]: [&Value; 2], written: &Value) {
-        routing::say_published(self, old, new);
-        let mut differences = Vec::new();
-        for key in different_keys(old, new)
-            .into_iter()
-            .filter(|key| *key != "publish")
-        {
-            // `new` omits an empty map, but the user who has emptied it should see what it loses.
-            let is_map = MAPS.contains(&key.as_str()) && written[key].is_object();
-            let after = match &new[key] {
-                Value::Null if is_map && is_empty(&written[key]) => written,
-                _ => new,
-            };
-            for mut one in below(key, [old, after]) {
-                // This key comes and goes with the deadline, which has its own line.
-                if one.path == "rollout.autoRevert" && (one.old.is_null() || one.new.is_null()) {
-                    continue;
-                }
-                if one.path == *key && discriminant(&written[key]) == discriminant(one.new) {
-                    one.new = &written[key];
-                }
-                differences.push(one);
-            }
-        }
-        self.say_each(differences.into_iter());
-    }
-
-    fn say_each<'a>(&mut self, mut differences: impl Iterator<Item = Difference<'a>>) {
-        for one in differences.by_ref().take(NAMED) {
-            let [before, after] = [one.old, one.new].map(Value::to_string);
-            let is_shown = before.len() + after.len() < 200 && !one.may_be_secret();
-            let key = &one.path;
-            self.say(match (one.of_image(), is_shown) {
-                (Some(image), _) => format!("Changes {image}."),
-                (_, true) if one.new.is_null() => format!("Removes {key}, which is {before}."),
-                (_, true) if one.old.is_null() => format!("Sets {key} to {after}."),
-                (_, true) => format!("Changes {key} from {before} to {after}."),
-                (_, false) => format!("Changes {key}."),
-            });
-        }
-        match differences.count() {
-            0 => {}
-            more => self.say(format!("And {more} more settings.")),
-        }
-    }
-
-    /// Sends the change.
-    pub fn carry_out(self, to: &mut Connection<'_>) -> Result<Done, Stop> {
-        let done = self.call.done.clone().unwrap_or_default();
-        let replies = to.ask_all([vec![self.call], self.further].concat())?;
-        if self.starts_operation {
-            data::check(replies[0])?;
-        }
-        replies.iter().try_for_each(|reply| reply.check())?;
-        // Ignore parse errors, because the responses to some changes have no body.
-        let body: Value = replies[0].parse().unwrap_or_default();
-        // The response for a pod is the pod's own definition, so Tepui's keys come first.
-        let report = ChangeReport::deserialize(&body["tepui"]).unwrap_or_default();
-        let text = |key: &str| body[key].as_str().map(str::to_string);
-        let deployment = report.deployment_id.or(text("deploymentId"));
-        let first = body["deployments"][0]["id"].as_str().map(str::to_string);
-        // Return no deployment if it is paused, or clients would wait for it indefinitely.
-        let deployment = if self.is_paused {
-            None
-        } else {
-            self.continued.deployment.or(deployment).or(first)
-        };
-        Ok(Done {
-            done,
-            deployment,
-            version: self
-                .continued
-                .version
-                .or(report.version)
-                .or(text("version")),
-            apps: self.apps,
-            run: body.get("due").map_or(Value::Null, |_| body["id"].clone()),
-            submission: body.get("repeated").and_then(|_| body["id"].as_u64()),
-            operation: text("id").filter(|_| self.starts_operation),
-            repeated: self.continued.repeated || body["repeated"] == true,
-            data: self.planned.data,
-        })
     }
 }

@@ -165,11 +165,19 @@ pub(super) fn describe(
     let mut unexplained = Vec::from_iter(report.starts_empty.iter().take(VOLUMES_MAX));
     unexplained.retain(|empty| empty.renamed_from.is_none());
     if !unexplained.is_empty() {
-        let all = match Volumes::read(to) {
+        let mut all = match Volumes::read(to) {
             // The change must not depend on this advice.
             Err(Stop::Refused(_)) => Volumes::default(),
             read => read?,
         };
+        // A volume that this change defines again is no candidate.
+        let is_defined = |name: &str| {
+            report
+                .volumes
+                .iter()
+                .any(|one| one.name == name && one.action == "add")
+        };
+        all.named.retain(|one| !is_defined(&one.name));
         for empty in unexplained {
             say_earlier_data(plan, empty, &all);
         }

@@ -10,8 +10,8 @@ use crate::rights::{Object, Verb};
 use crate::schedulers::named_volumes;
 use crate::schedulers::volumes::{Volumes, persistent};
 use crate::schedulers::{
-    self, Api, AppDetail, AppsWithAlerts, Connection, Deployment, ListedDefinition, Notices, Rows,
-    Scheduler, Wanted, absolute, apps_with_alerts, routing,
+    self, Api, AppDetail, AppsWithAlerts, Connection, Deployment, GroupDetail, ListedDefinition,
+    Notices, Rows, Scheduler, Wanted, absolute, apps_with_alerts, routing,
 };
 use serde::Serialize;
 use tepui_usage_history::{AppUsage, Range};
@@ -80,6 +80,11 @@ pub fn complete(to: &mut Connection<'_>, view: &mut AppDetail) -> Result<(), Sto
         view.volumes = all.of_app(&view.app.id);
     }
     Ok(())
+}
+
+pub fn group(context: &Context<'_>) -> Result<GroupDetail, Stop> {
+    let to = &mut Connection::selected(context, Api::Marathon)?;
+    schedulers::group(to, context.parameters.get("id"))
 }
 
 pub fn usage(context: &Context<'_>) -> Result<AppUsage, Stop> {

@@ -87,9 +87,8 @@ impl ChangeRequest {
         let mut fields = Map::new();
         for (name, text) in context.parameters.iter() {
             let value = match name {
-                "do" | "app" | "job" | "version" | "deployment" | "volumes" | "submission" => {
-                    text.into()
-                }
+                "do" | "app" | "job" | "version" | "deployment" | "volumes" | "submission"
+                | "group" => text.into(),
                 // An empty field leaves the choice to the scheduler.
                 "volume" | "agent" | "backup" | "id" | "mounted_by" if !text.trim().is_empty() => {
                     text.trim().into()

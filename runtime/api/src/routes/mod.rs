@@ -32,7 +32,7 @@ use crate::model::{Event, Window};
 use crate::openapi;
 use crate::rights::Verb;
 use crate::schedulers::queue::{Queue, SubmissionDetail};
-use crate::schedulers::{Calendar, Deployment, Graph, JobDetail, Rows};
+use crate::schedulers::{Calendar, Deployment, Graph, GroupDetail, JobDetail, Rows};
 use crate::terminal::Size;
 use crate::view::{
     AgentDetail, AgentRow, ClaimRow, FrameworkDetail, FrameworkRow, List, Map, Masters, OfferRow,
@@ -186,6 +186,8 @@ routes! {
         ViewApps on All => apps::list -> AppList;
     /// One app or pod, or its notices.
     get_app = Get "apps/*" [framework, changes, notices]: ViewApps on App => apps::one -> OneApp;
+    /// A group or a Compose project: its apps, their dependencies and addresses, and its volumes.
+    get_group = Get "group" [framework, id]: ViewApps on All => apps::group -> GroupDetail;
     /// What an app has used during the last hour or day.
     get_app_usage = Get "usage/*" [framework, range]: ViewApps on App => apps::usage -> AppUsage;
     /// The output of an app's tasks. Also requires `access_sandboxes` on each task.
@@ -233,8 +235,8 @@ routes! {
     check_job_form = Post "define/job" [job, framework]: ViewJobs on Job => define::job -> Edited;
     /// Previews a change of an app or job. Also requires the change's permission.
     preview_change = Get "change" [
-        do, framework, app, job, version, deployment, volumes, submission, wipe, early, instances,
-        definition
+        do, framework, app, job, version, deployment, volumes, submission, group, wipe, early,
+        instances, definition
     ]:
         ViewCluster on All => change::preview -> Changed;
     /// Applies or previews a change of an app or job. Also requires its permission.

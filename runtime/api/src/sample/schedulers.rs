@@ -128,6 +128,7 @@ fn of_apps(parts: &[&str]) -> Option<Value> {
             "apps": [app("search")?, app("web")?],
             "tepui": { "counts": { "running": 1, "waiting": 1 } },
         }),
+        ["groups", "shop"] => json!({ "id": "/shop", "version": VERSION }),
         ["apps", "shop", name] => json!({ "app": app(name)? }),
         ["apps", "shop", _, "versions"] => json!({ "versions": [VERSION, EARLIER] }),
         ["apps", "shop", name, "versions", at] if at.starts_with("2026-12-17") => app(name)?,

@@ -61,7 +61,7 @@ report! {
     #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct Progress {
-        /// `running`, `deploying`, `waiting`, `delayed`, `degraded` or `suspended`.
+        /// `running`, `deploying`, `waiting`, `delayed`, `degraded`, `suspended` or `completed`.
         pub status: String => "status",
         pub why: Option<String> => "why",
         /// The problems with the app's network, routes and certificates, with which `why` ends.
@@ -69,7 +69,7 @@ report! {
         #[serde(skip_serializing_if = "Option::is_none")]
         pub not_reachable: Option<String> => "notReachable" if some,
         pub every_agent: bool => "everyAgent",
-        /// Instances of the current definition that are healthy and ready.
+        /// Instances of the current definition that are healthy and ready, or have completed.
         pub serving: u32 => "serving",
         /// Instances of an earlier definition.
         pub outdated: u32 => "outdated",
@@ -90,6 +90,25 @@ report! {
         pub autoscale: Option<Autoscale> => "autoscale" if some,
         #[serde(skip_serializing_if = "std::ops::Not::not")]
         pub pod: bool,
+        /// Whether the app's deployment still waits for its dependencies.
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        pub pending: bool => "pending" if set,
+        /// Set if the app is a step.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub step: Option<LastRun> => "step" if some,
+    }
+}
+
+report! {
+    /// The latest run of a step.
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
+    #[serde(default)]
+    pub struct LastRun {
+        /// `none`, `running`, `succeeded`, `failed` or `unknown`.
+        pub outcome: String => "outcome",
+        /// The task that has the output.
+        pub task_id: Option<String> => "taskId",
     }
 }
 
@@ -178,6 +197,14 @@ impl App {
         let Progress {
             serving, outdated, ..
         } = self.progress;
+        if let Some(last) = &self.progress.step {
+            return match &*last.outcome {
+                "none" => "a step that has not run".into(),
+                "running" => "a step that runs".into(),
+                "unknown" => "a step whose outcome is unknown".into(),
+                outcome => format!("a step that has {outcome}"),
+            };
+        }
         let new = if outdated > 0 { " new" } else { "" };
 
         let count = if self.progress.every_agent && self.instances > 0 {
@@ -401,7 +428,7 @@ pub(crate) fn blame_id(id: &str, stop: Stop) -> Stop {
 
 /// The query parameter that makes the scheduler report instances on unresponsive agents as unknown.
 /// It is needed because the master notifies the scheduler only once an agent is marked unreachable.
-fn silent_agents(to: &Connection<'_>) -> String {
+pub(super) fn silent_agents(to: &Connection<'_>) -> String {
     let silent = to.cluster().silent_agents().take(SILENT_AGENTS_MAX);
     let ids: Vec<&str> = silent.map(|agent| &*agent.id).collect();
     ids.join(",")

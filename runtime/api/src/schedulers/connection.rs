@@ -5,7 +5,7 @@
 //! given the same replies.
 
 use crate::answer::{Context, Given, Refusal, Stop};
-use crate::error::ErrorCode;
+use crate::error::{ErrorCode, InvalidField};
 use crate::model::{Cluster, Framework, FrameworkState};
 use crate::query::start;
 use crate::text::ended;
@@ -155,6 +155,16 @@ impl Reply {
         })
     }
 
+    /// Like [`Self::check`], for the change of a group.
+    pub(crate) fn check_group(&self) -> Result<(), Refusal> {
+        self.check().map_err(|refusal| match refusal {
+            Refusal::Invalid(text) => {
+                Refusal::InvalidGroup(text, invalid_fields(&self.parse().unwrap_or_default()))
+            }
+            other => other,
+        })
+    }
+
     /// The body of a request that succeeded.
     pub(crate) fn read<T: DeserializeOwned>(&self) -> Result<T, Refusal> {
         self.check()?;
@@ -180,20 +190,31 @@ impl Reply {
             return format!("The scheduler returned status {}.", self.status);
         };
         let mut text = ended(message);
-        for detail in body["details"].as_array().into_iter().flatten().take(20) {
-            let errors = detail["errors"].as_array().into_iter().flatten();
-            for error in errors.filter_map(Value::as_str).take(5) {
-                let path = start(detail["path"].as_str().unwrap_or_default(), 200);
-                // The error for an invalid id quotes Marathon's regular expression, followed by an
-                // explanation. Show only the explanation.
-                let error = error.split_once("$': ").map_or(error, |(_, words)| words);
-                let mismatch = tepui_formats::marathon::Mismatch::of_code(error);
-                let error = mismatch.map_or(error, |mismatch| mismatch.in_words());
-                text.push_str(&format!(" {path}: {}", ended(error)));
-            }
+        for InvalidField { path, error } in invalid_fields(&body) {
+            text.push_str(&format!(" {path}: {}", ended(&error)));
         }
         start(&text, MESSAGE_MAX).to_string()
     }
+}
+
+/// Marathon's validation details.
+fn invalid_fields(body: &Value) -> Vec<InvalidField> {
+    let mut fields = Vec::new();
+    for detail in body["details"].as_array().into_iter().flatten().take(20) {
+        let errors = detail["errors"].as_array().into_iter().flatten();
+        for error in errors.filter_map(Value::as_str).take(5) {
+            // The error for an invalid id quotes Marathon's regular expression, followed by an
+            // explanation. Show only the explanation.
+            let error = error.split_once("$': ").map_or(error, |(_, words)| words);
+            let mismatch = tepui_formats::marathon::Mismatch::of_code(error);
+            let error = mismatch.map_or(error, |mismatch| mismatch.in_words());
+            fields.push(InvalidField {
+                path: start(detail["path"].as_str().unwrap_or_default(), 200).to_string(),
+                error: start(error, MESSAGE_MAX).to_string(),
+            });
+        }
+    }
+    fields
 }
 
 pub(crate) fn unreadable() -> Refusal {

@@ -4,6 +4,7 @@ use super::{Api, Call, Connection, Progress, Rows, Stop, Wanted, pods};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tepui_documents::REDUNDANT_APP_KEYS;
+use tepui_formats::marathon::read::LIFECYCLE_LABEL;
 use tepui_formats::options;
 
 /// Settings that the scheduler encodes as JSON in a label, unless the request has `embed=tepui`.
@@ -82,17 +83,18 @@ pub(crate) fn lift_labels(app: &mut Value) {
             }
         }
     }
-    lift_options(app);
+    lift_keys(app, options::LABEL);
+    lift_keys(app, LIFECYCLE_LABEL);
 }
 
-/// Like [`lift_labels`], for the label that has all options of the container.
-fn lift_options(app: &mut Value) {
-    let text = app["labels"][options::LABEL].as_str();
+/// Like [`lift_labels`], for a label that has several keys.
+fn lift_keys(app: &mut Value, label: &str) {
+    let text = app["labels"][label].as_str();
     let Some(Value::Object(keys)) = text.and_then(|text| serde_json::from_str(text).ok()) else {
         return;
     };
     if let Some(labels) = app["labels"].as_object_mut() {
-        labels.remove(options::LABEL);
+        labels.remove(label);
     }
     for (key, value) in keys {
         if app[&key].is_null() {

@@ -104,6 +104,10 @@ struct StepProgress<'a> {
     why: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     rollout: Option<&'a Rollout>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pending: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    step: Option<&'a super::LastRun>,
 }
 
 impl StepProgress<'_> {
@@ -115,6 +119,8 @@ impl StepProgress<'_> {
             status: &progress.status,
             why: progress.why.as_deref(),
             rollout: progress.rollout.as_ref(),
+            pending: progress.pending,
+            step: progress.step.as_ref(),
         };
         shown.serialize(to)
     }
@@ -133,6 +139,8 @@ report! {
         /// Whether the deployment begins paused.
         pub paused: bool => "paused" if set,
         pub unchanged: bool => "unchanged" if set,
+        /// The steps that the deployment runs.
+        pub runs: Vec<String> => "runs" if any,
         /// The named volumes whose definitions change. They have no steps in the deployment.
         pub volumes: Vec<super::named::ChangedVolume> => "volumes" if any,
         pub left_behind: Vec<super::named::LeftBehind> => "leftBehind" if any,
@@ -220,7 +228,7 @@ impl Deployment {
         self.apps.truncate(LISTED_MAX);
         self.current
             .apps
-            .sort_by_key(|app| app.progress.why.is_none());
+            .sort_by_key(|app| (app.progress.pending, app.progress.why.is_none()));
         self.current.apps.truncate(LISTED_MAX);
         self
     }

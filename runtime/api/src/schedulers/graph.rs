@@ -1,4 +1,4 @@
-//! Lays out the job dependency graph in columns, with each job to the right of all its parents.
+//! Lays out a graph of jobs or apps in columns, with each one to the right of all its parents.
 
 use super::{Call, Connection, Job, Scheduler, Stop};
 use serde::{Deserialize, Serialize};
@@ -47,6 +47,23 @@ pub(crate) fn graph(to: &mut Connection<'_>, job: &str) -> Result<Graph, Stop> {
 }
 
 impl Graph {
+    /// Lays out as many of these nodes and links as a graph can have.
+    pub(super) fn arranged(
+        nodes: impl ExactSizeIterator<Item = Node>,
+        links: impl Iterator<Item = (usize, usize)>,
+    ) -> Graph {
+        let links = links.filter(|(parent, child)| *parent.max(child) < NODES_MAX);
+        let links: Vec<_> = links.take(LINKS_MAX).collect();
+        let mut graph = Graph {
+            more: nodes.len() > NODES_MAX || links.len() == LINKS_MAX,
+            nodes: nodes.take(NODES_MAX).collect(),
+            ..Graph::default()
+        };
+        graph.arrange(0, &links);
+        graph.links = links;
+        graph
+    }
+
     /// `csv` has lines `node,NAME,RESULT,STATE`, `on,NAME,RESULT` and `link,PARENT,CHILD`.
     fn of(csv: &str, job: &str) -> Graph {
         let mut states = BTreeMap::new();

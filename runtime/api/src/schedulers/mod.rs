@@ -12,6 +12,7 @@ pub(crate) mod definitions;
 pub(crate) mod deployments;
 pub mod editor;
 mod graph;
+mod group;
 pub(crate) mod jobs;
 pub mod named;
 pub mod named_volumes;
@@ -31,14 +32,15 @@ pub(crate) mod versions;
 pub mod volumes;
 
 pub use apps::{
-    App, AppDetail, AppsReport, Failure, Hint, History, Instance, InstanceIdentity, Progress,
-    Service, app,
+    App, AppDetail, AppsReport, Failure, Hint, History, Instance, InstanceIdentity, LastRun,
+    Progress, Service, app,
 };
 pub use calendar::{Calendar, CalendarRow, SLOTS};
 pub use connection::{Api, Call, Calls, Connection, Reply, Scheduler};
 pub use definitions::ListedDefinition;
 pub use deployments::{ChangeReport, Deployment, Step, StepApp};
 pub use graph::Graph;
+pub use group::{GroupDetail, Member};
 pub use jobs::{Attempt, Durations, Job, JobDetail, Run, Totals, Waiting, instant};
 pub use notices::{ForcedStop, Notices};
 pub use pods::Container;
@@ -64,6 +66,7 @@ pub(crate) use calendar::calendar;
 pub(crate) use definitions::definitions;
 pub(crate) use deployments::deployments;
 pub(crate) use graph::graph;
+pub(crate) use group::group;
 pub(crate) use jobs::{job, jobs};
 pub(crate) use notices::notices;
 pub(crate) use versions::describe_versions;

@@ -200,7 +200,7 @@ impl Rows<App> {
             };
             // Skip a running or suspended app, which is in this list only because its deployment
             // failed. Also skip an app that has been deploying for less than `DEPLOYING_MAX`.
-            let is_settled = ["running", "suspended"].contains(&status);
+            let is_settled = ["running", "suspended", "completed"].contains(&status);
             if is_settled || since.is_some_and(|since| now.since(since) < DEPLOYING_MAX) {
                 return None;
             }

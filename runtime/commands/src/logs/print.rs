@@ -4,7 +4,7 @@ use super::source::Line;
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::text::{Tone, plain, plain_line, toned, width};
-use crate::things::instances::label;
+use crate::things::instances::{abbreviated, label};
 use std::collections::HashSet;
 use tepui_api::time::{DAY, Moment};
 use tepui_api::view::TaskRow;
@@ -28,6 +28,8 @@ pub enum Times {
 struct Names {
     /// Whether the prefix is only the short id.
     is_short: bool,
+    /// Whether the tasks belong to several apps.
+    has_app: bool,
     /// Whether the tasks are on several hosts.
     has_host: bool,
     /// Whether the prefix must include the framework, because tasks of different frameworks have
@@ -47,6 +49,7 @@ impl Names {
         let is_shorter = label(&first.task_id) != *first.task_id;
         let mut names = Names {
             is_short: is_terminal && is_shorter && labels.len() == tasks.len(),
+            has_app: rest.iter().any(|task| task.app != first.app),
             has_host: rest.iter().any(|task| task.hostname != first.hostname),
             has_framework: ids.len() < tasks.len(),
             wide: 0,
@@ -57,7 +60,9 @@ impl Names {
     }
 
     fn name(self, task: &TaskRow) -> String {
-        if self.is_short {
+        if self.is_short && self.has_app {
+            return plain(&abbreviated(&task.task_id)).into_owned();
+        } else if self.is_short {
             return plain(&label(&task.task_id)).into_owned();
         }
         let mut name = plain(&task.task_id).into_owned();

@@ -10,6 +10,7 @@ use crate::things::schedulers::{task_of_app, task_of_job};
 use crate::things::tasks::{is_of, newest, one};
 use tepui_api::query::LIMIT_MAX;
 use tepui_api::view::TaskRow;
+use tepui_formats::TaskIdParts;
 
 /// The maximum number of tasks whose logs are read at once.
 const TASKS_MAX: usize = 64;
@@ -59,9 +60,34 @@ pub fn meant(session: &mut Session<'_, '_>, flags: &Flags) -> Result<MatchingTas
     {
         return Ok(meant);
     }
+    if renamed.name == flags.name
+        && let Some(meant) = of_group(session, flags)?
+    {
+        return Ok(meant);
+    }
     let task = one(session, &renamed.name, flags.framework.as_deref());
     task.map(only)
         .or_else(|failure| containers(session, &flags.name).ok_or(failure))
+}
+
+/// The recent tasks of all apps in a group.
+fn of_group(
+    session: &mut Session<'_, '_>,
+    flags: &Flags,
+) -> Result<Option<MatchingTasks>, Failure> {
+    let segments = Vec::from_iter(flags.name.trim_matches('/').split('/'));
+    let prefix = format!("{}_", segments.join("_"));
+    let Some(mut all) = recent(session, flags, &term("task", ':', &prefix))? else {
+        return Ok(None);
+    };
+    let listed = all.tasks.len();
+    // The filter also matches the middle of an id.
+    all.tasks.retain(|task| {
+        let parts = TaskIdParts::parse(&task.task_id);
+        parts.is_some_and(|parts| parts.flat_app_id.starts_with(&prefix))
+    });
+    all.total -= listed - all.tasks.len();
+    Ok((!all.tasks.is_empty()).then_some(all))
 }
 
 /// The task of an app, a pod or a job that ended last.

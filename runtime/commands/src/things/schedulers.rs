@@ -11,9 +11,10 @@ use crate::text::{Tone, command, cpus, day_clock, json_line, mib, plain};
 use clap::Args;
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
+use tepui_api::error::ErrorCode;
 use tepui_api::schedulers::{
-    App, AppDetail, Autoscale, Job, JobDetail, Rollout, Rows, Run, TROUBLED_JOBS, instant,
-    short_version,
+    App, AppDetail, Autoscale, GroupDetail, Job, JobDetail, Rollout, Rows, Run, TROUBLED_JOBS,
+    instant, short_version,
 };
 use tepui_api::time::Moment;
 
@@ -49,6 +50,11 @@ impl Scheduler {
         command(&Vec::from_iter([verb, name].into_iter().chain(flag)))
     }
 
+    /// The path of a group's view.
+    pub fn group_path(&self, id: &str) -> String {
+        format!("group?id={}&{}", encoded(id), self.query())
+    }
+
     /// The path of one app or job.
     pub fn path(&self, list: &str, name: &str) -> String {
         format!("{list}/{}?{}", encoded(name), self.query())
@@ -58,11 +64,12 @@ impl Scheduler {
 /// Flags of `tepui apps`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Apps {
-    /// An app's ID, to show it in detail. Part of an ID lists the matching apps.
+    /// An app's ID, to show it in detail. Part of an ID lists the matching apps. For a group or a
+    /// Compose project, its addresses and volumes follow.
     name: Option<String>,
     /// Only list apps in this state.
     #[arg(long, value_parser = ["running", "deploying", "waiting", "delayed", "degraded",
-                                "suspended"])]
+                                "suspended", "completed"])]
     state: Option<String>,
     /// Only list apps with these labels, such as team==shop.
     #[arg(long, value_name = "SELECTOR")]
@@ -113,7 +120,26 @@ pub fn apps(session: &mut Session<'_, '_>, flags: &Apps) -> Result<(), Failure> 
         of: &flags.of,
     };
     let titles = ["APP", "STATE", "SERVING", "CPUS", "MEMORY", "WHY"];
-    show(session, &asked, (&titles, app_row), app_facts)
+    let shown = show(session, &asked, (&titles, app_row), app_facts);
+    if !flags.json
+        && !asked.name.is_empty()
+        && let Ok(group) = session.view::<GroupDetail>(&flags.of.group_path(asked.name))
+    {
+        say_addresses(session, &group);
+        for one in &group.named_volumes {
+            let text = joined(&[&one.name, &one.state, &one.text()]);
+            session.hint(format_args!("Volume {}.", session.shown(&text)));
+        }
+    }
+    shown
+}
+
+/// Tells the user where the apps of a group are published.
+pub fn say_addresses(session: &mut Session<'_, '_>, group: &GroupDetail) {
+    for member in group.members.iter().filter(|one| !one.urls.is_empty()) {
+        let text = format!("{} is at {}", member.app.id, member.urls.join(", "));
+        session.hint(format_args!("{}", session.shown(&text)));
+    }
 }
 
 pub fn jobs(session: &mut Session<'_, '_>, flags: &Jobs) -> Result<(), Failure> {
@@ -148,7 +174,13 @@ fn show<R: Serialize + DeserializeOwned, D: DeserializeOwned>(
                 }
                 return facts.write(session);
             }
-            Err(failure) if failure.code == code::MISSING => missing = Some(failure),
+            // A permission on the apps of a group does not cover the group's own id.
+            Err(failure)
+                if failure.code == code::MISSING
+                    || failure.cause == Some(ErrorCode::PermissionDenied) =>
+            {
+                missing = Some(failure);
+            }
             Err(failure) => return Err(failure),
         }
     }
@@ -259,7 +291,7 @@ pub(super) fn state(word: &str) -> Cell {
         "failed" | "delayed" => Tone::Bad,
         "waiting" | "degraded" | "missed" | "paused" => Tone::Warning,
         "deploying" | "queued" => Tone::Coming,
-        "suspended" | "sleeping" | "disabled" | "new" | "cancelled" => Tone::Quiet,
+        "suspended" | "completed" | "sleeping" | "disabled" | "new" | "cancelled" => Tone::Quiet,
         _ => Tone::Plain,
     };
     Cell::new(word, tone)

@@ -98,6 +98,14 @@ impl Change {
             let features = cluster.features.iter().chain(&["a new set of volumes"]);
             return Some((change, features.map(ToString::to_string).collect()));
         }
+        if cluster.has_steps && rng.chance(1, 3) {
+            let change = Change {
+                action: Action::Run(crate::steps::draw_group(rng)),
+                force: false,
+            };
+            let features = cluster.features.iter().chain(&["a new group with a step"]);
+            return Some((change, features.map(ToString::to_string).collect()));
+        }
         let app = pick(rng, &cluster.apps);
         // No tool can predict that health checks will fail for a new version, or for an app that
         // has no running task. So an app with failing checks gets no new version, and is skipped if

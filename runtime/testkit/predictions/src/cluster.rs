@@ -32,6 +32,7 @@ pub struct Cluster {
     pub has_network: bool,
     /// Whether some apps mount named volumes, and changes may add more.
     pub has_named_volumes: bool,
+    pub has_steps: bool,
     /// The randomly generated apps that exist after all steps of the cluster's history have run.
     pub apps: Vec<Drawn>,
     /// The initial app definitions, before the history changes them.
@@ -167,6 +168,7 @@ impl Cluster {
             hosts: Vec::new(),
             has_network: false,
             has_named_volumes: false,
+            has_steps: false,
             apps: Vec::new(),
             first: vec![json!({ "id": format!("/{TEAM}"), "enforceRole": true, "apps": [] })],
             other_tasks: 0,

@@ -9,6 +9,7 @@
 //! | `cluster`, `apps`, `change` | generate clusters with quotas, regions, constraints and ports |
 //! | `network` | puts some of the simulated clusters on the cluster network |
 //! | `named` | gives the apps of some clusters named volumes |
+//! | `steps` | gives the apps of some clusters steps and dependencies |
 //! | `sharing` | fills some clusters with batch work, which may be preemptible |
 //! | `operated` | generates histories and changes with the simulator's random operator |
 //! | `simulated`, `tools` | run a case in the simulator, and call the tools in this process |
@@ -27,6 +28,7 @@ mod results;
 mod sharing;
 mod simulated;
 mod state;
+mod steps;
 mod tools;
 
 pub use report::Setting;
@@ -57,6 +59,9 @@ const SHARING_EVERY: u64 = 4;
 
 /// One in this many seeds has named volumes, unless it uses the random operator.
 const NAMED_VOLUMES_EVERY: u64 = 7;
+
+/// One in this many seeds has steps, unless it uses the random operator.
+const STEPS_EVERY: u64 = 11;
 
 const fn has_named_volumes(seed: u64) -> bool {
     seed % NAMED_VOLUMES_EVERY == 1
@@ -102,6 +107,9 @@ fn drawn_case(seed: u64, directory: &Path) -> Result<Option<Case>, String> {
     }
     if has_named_volumes(seed) {
         cluster.add_named_volumes(&mut rng.fork("named volumes"));
+    }
+    if seed % STEPS_EVERY == 2 {
+        cluster.add_steps(&mut rng.fork("steps"));
     }
     if has_sharing(seed) {
         cluster.add_sharing(&mut rng.fork("sharing"), true);

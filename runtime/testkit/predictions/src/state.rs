@@ -145,6 +145,9 @@ impl State {
 
     /// How many instances a changed app should have.
     fn wanted(&self, view: &AppView) -> u64 {
+        if view.definition.app.is_step() {
+            return 0;
+        }
         if !view.definition.app.every_agent || view.instances == 0 {
             return view.instances.into();
         }

@@ -6,11 +6,12 @@ use crate::source::{files, read};
 use std::collections::BTreeMap;
 
 /// Packages of `runtime` that the tests in a directory may use.
-const TEST_EQUIPMENT: [(&str, &str); 2] = [
+const TEST_EQUIPMENT: [(&str, &str); 3] = [
     // Encodes the messages of tasks, to compare them with what Mesos expects.
     ("core/workload", "tepui-mesos"),
     // Reports a test that cannot run on this host.
     ("sim/plan/cli", "tepui-check"),
+    ("sim/project", "tepui-check"),
 ];
 
 /// `texts` has the manifest of each package, by its directory.

@@ -186,3 +186,41 @@ fn new_verbs_wait_until_all_nodes_are_upgraded() {
         output.status.success().then_some(())
     });
 }
+
+#[test]
+fn sealed_variables_need_only_deploy_and_open_only_for_their_app() {
+    let cluster = start();
+    let principal = |line: &str| says(cluster.command(), &format!("principal add {line}"));
+    let (shop, bank) = (
+        principal("shop --may deploy --apps /shop/%"),
+        principal("bank --may deploy --apps /bank/%"),
+    );
+    let check = json!({
+        "id": "/shop/check", "step": true, "cmd": "test ${#KEY} = 7", "cpus": 0.1, "mem": 32,
+        "sealedEnv": { "KEY": "hunter2" },
+    });
+    let path = file(&cluster, "check.json", &check);
+    says(holder(&cluster, &shop), &format!("run {path}"));
+    assert!(says(holder(&cluster, &shop), "apps /shop").contains("completed"));
+    ends(holder(&cluster, &bank), &format!("run {path}"), 5);
+    let shown = cluster.says(&["apps", "/shop/check", "--json"]);
+    assert!(!shown.contains("hunter2"), "{shown}");
+
+    let mut copy = serde_json::from_str::<Value>(&shown).unwrap()["definition"].take();
+    copy["id"] = json!("/bank/check");
+    ends(
+        holder(&cluster, &bank),
+        &format!("run {}", file(&cluster, "copy.json", &copy)),
+        5,
+    );
+    copy["sealed"]["app"] = json!("/bank/check");
+    let path = file(&cluster, "copy.json", &copy);
+    let (_, errors) = ends(holder(&cluster, &bank), &format!("run {path}"), 1);
+    assert!(errors.contains("sealed for another app"), "{errors}");
+    let (_, errors) = ends(
+        cluster.command(),
+        "secret delete tepui-sealed/_key --yes",
+        1,
+    );
+    assert!(errors.contains("cannot be changed"), "{errors}");
+}

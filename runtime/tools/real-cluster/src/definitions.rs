@@ -140,6 +140,7 @@ fn without_program(app: &App) -> App {
         routing: Routing::default(),
         backup: None,
         naming: Naming::default(),
+        lifecycle: tepui_services::Lifecycle::default(),
     }
 }
 

@@ -41,7 +41,7 @@ impl Service {
 
     /// Whether the app has fewer instances than it should.
     pub fn waits(&self) -> bool {
-        !self.app().every_agent && self.homes.len() < self.view.instances as usize
+        !self.app().every_agent && self.homes.len() < self.view.needed_tasks()
     }
 }
 
@@ -183,7 +183,7 @@ impl Cluster {
     fn has_all(&self, view: &AppView, count: usize) -> bool {
         let app = &view.definition.app;
         if !app.every_agent || app.instances == 0 {
-            return count == view.instances as usize;
+            return count == view.needed_tasks();
         }
         let census = Census::new(&app.constraints);
         let covered = BTreeSet::from_iter(view.tasks.values().map(|task| &task.agent.id));

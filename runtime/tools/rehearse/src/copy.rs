@@ -105,6 +105,19 @@ fn describe(get: Get<'_>, selectors: Selectors<'_>) -> Result<Value, Failure> {
     Ok(copy)
 }
 
+/// Takes an app's program, without its encrypted data: only the masters can compare that with a
+/// file's values.
+pub fn take_program(app: &mut tepui_services::App) -> Program {
+    if let Some(container) = &mut app.container {
+        container
+            .options
+            .sealed
+            .iter_mut()
+            .for_each(|sealed| sealed.data.clear());
+    }
+    app.take_program()
+}
+
 /// Reads the apps' programs, which an export omits. They are needed to decide whether the
 /// definitions in the user's file replace an app's instances.
 pub fn programs(get: Get<'_>, selector: &str) -> Result<Programs, Failure> {
@@ -112,18 +125,44 @@ pub fn programs(get: Get<'_>, selector: &str) -> Result<Programs, Failure> {
     for item in items(&list(get, "apps", selector)?["items"]) {
         let definition = item["progress"].get("spec").unwrap_or(&item["definition"]);
         for mut app in tepui_formats::apps(definition).unwrap_or_default() {
-            programs.insert(app.id.to_string(), app.take_program());
+            programs.insert(app.id.to_string(), take_program(&mut app));
         }
     }
     Ok(programs)
 }
+
+/// The maximum number of notes about a Compose file.
+const NOTES_MAX: usize = 10;
 
 /// Reads a file with JSON or YAML of at most `most` bytes. Several documents become a list.
 pub fn read_json(path: &Path, most: u64) -> Result<Value, Failure> {
     let bytes = read_bytes(path, most).map_err(|error| Failure::usage(error.to_string()))?;
     let documents = tepui_documents::read(&bytes)
         .map_err(|why| Failure::usage(format!("cannot read {}: {why}", path.display())))?;
-    Ok(<[Value; 1]>::try_from(documents).map_or_else(Value::Array, |[one]| one))
+    Ok(as_one(documents))
+}
+
+fn as_one(documents: Vec<Value>) -> Value {
+    <[Value; 1]>::try_from(documents).map_or_else(Value::Array, |[one]| one)
+}
+
+/// Reads the definitions in a file, which may be a Compose file. Also returns the notes about it.
+pub fn read_definitions(path: &Path, most: u64) -> Result<(Value, Vec<String>), Failure> {
+    let bytes = read_bytes(path, most).map_err(|error| Failure::usage(error.to_string()))?;
+    let read = tepui_project::for_prediction(path, &bytes)
+        .map_err(|why| Failure::usage(format!("cannot read {}: {why}", path.display())))?;
+    let mut notes = Vec::from_iter(
+        read.notes
+            .iter()
+            .take(NOTES_MAX)
+            .map(|one| format!("{one}.")),
+    );
+    if read.has_sealed {
+        let text = "Sealed variables and files cannot be compared, so only their names count. \
+                    For an edited value, add --restart.";
+        notes.push(text.into());
+    }
+    Ok((as_one(read.documents), notes))
 }
 
 /// Reads a saved snapshot.

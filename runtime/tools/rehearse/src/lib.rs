@@ -118,9 +118,10 @@ pub fn rehearse(
     let file = flags
         .file
         .as_deref()
-        .map(|path| copy::read_json(path, FILE_BYTES_MAX));
-    let file = file.transpose()?;
+        .map(|path| copy::read_definitions(path, FILE_BYTES_MAX));
+    let (file, notes) = file.transpose()?.unzip();
     let (mut cluster, programs) = read_cluster(flags, file.as_ref())?;
+    cluster.notes.extend(notes.into_iter().flatten());
     write(flags.save.as_deref(), &|| {
         format!("{}\n", tepui_export::file::write(&cluster.export))
     })?;

@@ -67,6 +67,7 @@ pub fn uncertainty(cluster: &Cluster, change: &Change, seeds: &[u64]) -> Option<
             Uncertainty::Order(_)
                 | Uncertainty::OpenDeployment(_)
                 | Uncertainty::TooManyApps(_)
+                | Uncertainty::Dependencies
                 | Uncertainty::TooLarge
         ),
         Verdict::Fits | Verdict::FitsByPreempting(_) => false,

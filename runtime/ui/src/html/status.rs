@@ -24,6 +24,7 @@ pub fn status(word: impl AsRef<str>) -> Safe<Sign> {
         "degraded" => ("mark", Family::Ending, "Degraded"),
         "killing" => ("half-disc", Family::Ending, "Ending"),
         "unreachable" => ("broken-ring", Family::Unseen, "Unreachable"),
+        "completed" => ("tick", Family::Over, "Completed"),
         "suspended" => ("square", Family::Over, "Suspended"),
         "sleeping" => ("ring", Family::Over, "Sleeping"),
         "paused" => ("half-disc", Family::Ending, "Paused"),

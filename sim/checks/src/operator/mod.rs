@@ -11,6 +11,8 @@
 //! | `deletions-are-reported` | at the same time: an event has reported the deletion |
 //! | `apps-start-on-their-data` | at each launch on a volume |
 //! | `versions-spread-by-order` | at each launch while a rolling update is paused or has a canary |
+//! | `steps-run-once` | at each process of a step: no other has started for the same deployment |
+//! | `steps-come-first` | continuously: no new task that awaits a step precedes its exit with 0 |
 //! | `nothing-dead-counts-as-running` | between orders |
 //! | `waits-name-their-host` | between orders, for volumes on hosts without power |
 //! | `backups-leave-their-host` | at each copy |

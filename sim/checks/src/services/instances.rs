@@ -28,7 +28,7 @@ fn count(view: &AppView, is_counted: impl Fn(&Task) -> bool) -> usize {
 /// surplus tasks until `is_reconciled`.
 pub(super) fn check(leader: &Services, now: Now, view: &AppView, is_reconciled: bool) -> Verdict {
     let app = &view.definition.app;
-    let wanted = view.instances as usize;
+    let wanted = view.needed_tasks();
     let is_running = |task: &Task| task.state() == TaskState::Running;
     let is_staged = |task: &Task| matches!(task.state(), TaskState::Staging | TaskState::Starting);
     let counts = Counts {
@@ -57,7 +57,9 @@ pub(super) fn check(leader: &Services, now: Now, view: &AppView, is_reconciled: 
         let is_ending = !is_alive(task) && !task.is_inactive;
         is_ending || task.is_outdated || task.is_evacuating || task.is_misplaced
     };
-    if view.deployment.is_some() || app.every_agent || count(view, is_changing) > 0 {
+    // Only a deployment launches a step.
+    let has_no_count = app.every_agent || app.is_step();
+    if view.deployment.is_some() || has_no_count || count(view, is_changing) > 0 {
         return Ok(());
     }
     let alive = count(view, is_alive);

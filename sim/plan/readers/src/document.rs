@@ -103,7 +103,8 @@ fn unindent(reader: &mut impl BufRead) -> io::Result<Vec<u8>> {
 
 impl Document {
     /// Reads a file of at most 4 GiB if it is JSON, and of at most 512 MiB otherwise. `-` means
-    /// standard input, and `hosts.xlsx#Name` means the sheet `Name` of a workbook.
+    /// standard input, and `hosts.xlsx#Name` means the sheet `Name` of a workbook. A Compose file
+    /// becomes the JSON of its group.
     ///
     /// # Errors
     /// If the file cannot be read, is too large, or is not text.
@@ -115,6 +116,11 @@ impl Document {
         let (path, sheet) = xlsx::file_and_sheet(path);
         let name = path.display().to_string();
         let bytes = read_unindented(path)?;
+        if tepui_project::is_compose(&bytes) {
+            let read = tepui_project::for_prediction(path, &bytes);
+            let read = read.map_err(|why| PlanError::Mismatch(why.to_string()))?;
+            return Document::new(&name, read.documents[0].to_string().into_bytes());
+        }
         if !xlsx::is_workbook(&bytes) {
             return Document::new(&name, bytes);
         }

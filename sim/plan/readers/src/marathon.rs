@@ -217,6 +217,10 @@ impl App {
         }
         let mut app = App::of_definition(&read.app)?;
         app.wanted.application = Arc::from(id);
+        if read.app.is_step() {
+            // It needs capacity only for a moment of each deployment.
+            app.wanted.count = Some(0);
+        }
         app.name_if(read.has_external_volumes, "external volumes");
         let tasks = items(&json["tasks"]).iter();
         app.tasks = tasks
@@ -274,6 +278,7 @@ impl App {
             routing: _,
             backup: _,
             naming: _,
+            lifecycle: _,
         } = definition;
         if *instances > INSTANCES_MAX {
             return Err(format!("instances must be at most {INSTANCES_MAX}"));

@@ -1,5 +1,5 @@
 # The operator of everything.yaml uses all features at once: backups of volumes, the cluster network
-# and certificates, and preemption beside a queue that keeps the hosts full.
+# and certificates, steps, and preemption beside a queue that keeps the hosts full.
 cluster:
   masters: 1
   agents: [{ count: 3, resources: "cpus:32;mem:8192;disk:2000;ports:[31000-32000]" }]
@@ -7,7 +7,7 @@ cluster:
     leading:
       { agent_ping_timeout: 3s, max_agent_ping_timeouts: 2, agent_reregister_timeout: 15s, hold_timeout: 1min }
 workload:
-  - replicated: { logic: operator, instances: 1, settings: { backups: true, routing: true, sharing: true } }
+  - replicated: { logic: operator, instances: 1, settings: { backups: true, routing: true, sharing: true, steps: true } }
   - replicated:
       logic: queue
       instances: 1

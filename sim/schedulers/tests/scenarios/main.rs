@@ -185,6 +185,12 @@ fn canaries_that_are_added_to_an_upgrade_outlast_a_failover() {
 }
 
 #[test]
+fn steps_keep_their_order_and_their_volumes_under_random_faults() {
+    run("operator/steps", 4);
+    run("operator/project", 4);
+}
+
+#[test]
 fn no_order_of_an_operator_loses_data() {
     let probes = [
         "operator.rescued",
@@ -276,6 +282,11 @@ fn shared_clusters_keep_their_promises_across_failovers() {
 #[test]
 fn preemption_beside_apps_with_volumes_loses_no_data() {
     reach("operator/sharing", 10, &["queue.preempted"]);
+}
+
+#[test]
+fn steps_run_once_and_first_whatever_an_operator_does() {
+    reach("operator/steps", 6, &["operator.step-runs"]);
 }
 
 #[test]

@@ -11,7 +11,7 @@ pub const ROLLOUT_LABEL: &str = "TEPUI_ROLLOUT";
 pub const AUTOSCALE_LABEL: &str = "TEPUI_AUTOSCALE";
 
 const ROLLOUT_KEYS: &str = "deadlineSeconds, autoRevert, canaries, autoPromoteSeconds, \
-                            minUptimeSeconds";
+                            minUptimeSeconds, warmUp";
 const AUTOSCALE_KEYS: &str = "minInstances, maxInstances, cpu, requestsPerSecond, \
                               scaleDownAfterSeconds, sleepAfterSeconds";
 
@@ -84,6 +84,7 @@ fn rollout(json: &Field<'_>) -> Rollout {
         canaries: json.at("canaries").count().unwrap_or(0),
         auto_promote: json.at("autoPromoteSeconds").seconds(),
         min_uptime: json.at("minUptimeSeconds").seconds(),
+        warms_up: json.at("warmUp").flag().unwrap_or(false),
     }
 }
 

@@ -75,6 +75,7 @@ fn apply_long_form(json: &Field<'_>, app: &mut App, context: ReadContext<'_>) {
     routing::apply(json, app);
     super::backup::apply(json, app);
     super::naming::apply(json, app);
+    super::lifecycle::apply(json, app);
     network::complete_cluster_ports(json, app);
     if (app.is_resident() && !was_resident) || (app.naming.has_identity && !had_identity) {
         app.upgrade = default_upgrade(app);

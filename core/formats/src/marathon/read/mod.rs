@@ -11,6 +11,7 @@ mod container;
 mod field;
 mod foreign;
 mod ignored;
+mod lifecycle;
 mod naming;
 mod network;
 mod options;
@@ -27,6 +28,7 @@ pub(crate) use checks::{HEALTH_PROTOCOLS, IMAGE_CHECK, shell_line};
 pub(crate) use container::DISK_KINDS;
 pub use field::{Field, Problems};
 pub use foreign::{Lenient, Shown, lenient, shown};
+pub use lifecycle::LIFECYCLE_LABEL;
 pub(crate) use naming::{ALIASES_LABEL, IDENTITY_LABEL};
 pub(crate) use network::INTERNAL_LABEL;
 #[cfg(test)]

@@ -28,6 +28,7 @@ pub fn read(json: &Field<'_>, id: PathId) -> App {
     app::labels(&json.at("labels"), &mut app);
     routing::apply(json, &mut app);
     super::naming::apply(json, &mut app);
+    super::lifecycle::apply(json, &mut app);
     app::secrets(&json.at("secrets"), &mut app);
     app.network = network::new_network(&json.at("networks")).unwrap_or_default();
     network::drop_cluster_labels(json, &mut app);

@@ -1,12 +1,16 @@
 //! Writes an app's labels, and the settings that Tepui adds to Marathon's format.
 
 use super::{Number, Object, backup, naming, object, routing};
-use crate::marathon::read::{AUTOSCALE_LABEL, BACKUP_LABEL, EVERY_AGENT_LABEL, ROLLOUT_LABEL};
+use crate::marathon::read::{
+    AUTOSCALE_LABEL, BACKUP_LABEL, EVERY_AGENT_LABEL, LIFECYCLE_LABEL, ROLLOUT_LABEL,
+};
 use crate::options;
 use alloc::borrow::Cow;
+use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use tepui_services::{App, Autoscale, Naming, Ratio, Rollout, Routing};
+use serde_json::{Value, json};
+use tepui_services::{App, Autoscale, Naming, Ratio, Restart, Rollout, Routing};
 
 /// Writes the labels, and settings such as `rollout`, `publish` and `aliases`. These settings are
 /// keys if `with_tepui` is set, and additional labels otherwise.
@@ -25,13 +29,16 @@ pub fn labels_and_settings(json: &mut Object<'_>, app: &App, instances: u32, wit
         .as_ref()
         .map(|own| options::keys(&own.options));
     let options = options.unwrap_or_default();
-    if with_tepui || app.pod.is_some() {
-        for (key, value) in &options {
-            json.put(key, value);
+    for (label, keys) in [(options::LABEL, options), (LIFECYCLE_LABEL, lifecycle(app))] {
+        if with_tepui || app.pod.is_some() {
+            for (key, value) in &keys {
+                json.put(key, value);
+            }
+        } else if !keys.is_empty() {
+            labels
+                .to_mut()
+                .insert(label.into(), json!(keys).to_string());
         }
-    } else if !options.is_empty() {
-        let text = serde_json::json!(options).to_string();
-        labels.to_mut().insert(options::LABEL.into(), text);
     }
     let has_settings = guards.is_some()
         || app.autoscale.is_some()
@@ -89,6 +96,7 @@ fn rollout(json: &mut Object<'_>, rules: &Rollout) {
         rules.auto_promote.map(Number::seconds),
     );
     json.put_some("minUptimeSeconds", rules.min_uptime.map(Number::seconds));
+    json.put_some("warmUp", rules.warms_up.then_some(true));
 }
 
 fn autoscale(json: &mut Object<'_>, rules: &Autoscale) {
@@ -101,4 +109,22 @@ fn autoscale(json: &mut Object<'_>, rules: &Autoscale) {
     if rules.min == 0 {
         json.put("sleepAfterSeconds", Number::seconds(rules.sleep_after));
     }
+}
+
+/// The keys `step`, `restartPolicy` and `dependsOn`, unless they have their defaults.
+fn lifecycle(app: &App) -> BTreeMap<&'static str, Value> {
+    let mut keys = BTreeMap::new();
+    match app.lifecycle.restart {
+        Restart::Always => {}
+        Restart::OnFailure => drop(keys.insert("restartPolicy", json!("on-failure"))),
+        Restart::Step => drop(keys.insert("step", json!(true))),
+    }
+    let awaited = &app.lifecycle.depends_on;
+    if !awaited.is_empty() {
+        let states = awaited
+            .iter()
+            .map(|(id, state)| (id.as_str(), state.name()));
+        keys.insert("dependsOn", Value::from_iter(states));
+    }
+    keys
 }

@@ -75,6 +75,7 @@ fn keys(json: &mut Object<'_>, app: &App, instances: u32, with_tepui: bool) {
         routing: _,
         backup: _,
         naming: _,
+        lifecycle: _,
         // The function `secrets_and_roles` writes the following fields.
         secrets: _,
         limits: _,

@@ -51,6 +51,7 @@ fn keys(json: &mut Object<'_>, app: &App, assigned_ports: &[u16], with_tepui: bo
         routing: _,
         backup: _,
         naming: _,
+        lifecycle: _,
         // The function `containers` writes the next two fields.
         ports: _,
         health_checks: _,

@@ -5,6 +5,7 @@ mod backup;
 mod checks;
 mod container;
 mod launch;
+mod lifecycle;
 mod mounts;
 mod naming;
 mod network;
@@ -78,6 +79,7 @@ impl App {
         rules.ports();
         rules.routing();
         rules.naming();
+        rules.lifecycle();
         rules.container();
         rules.mounts();
         rules.secrets();

@@ -221,6 +221,10 @@ fn the_directory_says_what_each_app_mounts() {
 
 /// Plays agents without backups until the scheduler starts a copy, and fails that.
 fn next_copy(cluster: &mut Cluster) -> Option<Arc<BackupCopy>> {
+    answer_copy(cluster, Err(CopyFailure::Source("it exited".into())))
+}
+
+fn answer_copy(cluster: &mut Cluster, result: Result<u64, CopyFailure>) -> Option<Arc<BackupCopy>> {
     for _ in 0..8 {
         cluster.run(1);
         let mut ask = |request| {
@@ -249,7 +253,6 @@ fn next_copy(cluster: &mut Cluster) -> Option<Arc<BackupCopy>> {
                 }
                 BackupJob::Copy(copy) => {
                     let id = Arc::clone(&copy.label.id);
-                    let result = Err(CopyFailure::Source("it exited".into()));
                     ask(BackupRequest::Copied { id, result });
                     return Some(copy);
                 }
@@ -258,6 +261,35 @@ fn next_copy(cluster: &mut Cluster) -> Option<Arc<BackupCopy>> {
         }
     }
     None
+}
+
+#[test]
+fn removing_a_volume_does_not_unlock_its_backups() {
+    let mut cluster = Cluster::with_db();
+    cluster.host.add("other");
+    let with = |data: &GroupVolume| {
+        group(
+            "/shop",
+            core::slice::from_ref(data),
+            &[writer("/shop/db", "data")],
+        )
+    };
+    let mut data = with_command(Some("/shop/db"));
+    cluster.deploy(with(&data));
+    answer_copy(&mut cluster, Ok(10)).unwrap();
+    cluster.deploy(Change::DeleteGroup(path("/shop")));
+    let needs_permission = |data: &GroupVolume| {
+        let affected = cluster
+            .services()
+            .affected(&with(data), false, cluster.host.bench.now);
+        affected
+            .unwrap()
+            .iter()
+            .any(|one| matches!(one, Affected::Data { .. }))
+    };
+    assert!(!needs_permission(&data));
+    data.backup.as_mut().unwrap().policy.keep = 1;
+    assert!(needs_permission(&data));
 }
 
 #[test]

@@ -84,11 +84,18 @@ impl Volumes {
         };
         let current = before.and_then(|app| app.backup.clone());
         // A user who may remove a schedule may put it back.
-        let old = current.or_else(|| last_policy(&after.id, apps));
+        let old = (current.or_else(|| last_policy(&after.id, apps)))
+            .or_else(|| self.unused_definition(&after.id, apps)?.app.backup.clone());
         if old.is_some_and(|old| !new.endangers(&old)) {
             return false;
         }
-        apps.attached_keys(&after.id).iter().any(|key| {
+        let mut keys = apps.attached_keys(&after.id);
+        // A named volume that returns to its group has its backups again.
+        let unused = self
+            .unused_record(&after.id)
+            .filter(|_| after.id.is_named_volume());
+        keys.extend(unused.map(|(key, _)| Arc::clone(key)));
+        keys.iter().any(|key| {
             let mut own = self.backups.of_volume(key);
             own.any(|backup| backup.origin == BackupOrigin::Scheduled)
         })

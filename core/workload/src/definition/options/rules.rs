@@ -1,6 +1,6 @@
 //! Validates the options of a container, for apps, pods and jobs alike.
 
-use super::{ConfigFile, ContainerOptions, ExtraHost, Ulimit};
+use super::{ConfigFile, ContainerOptions, ExtraHost, Sealed, Ulimit};
 use crate::messages::rlimit_type;
 use crate::{ARGUMENT_BYTES_MAX, Container, ContainerKind, Network};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -75,6 +75,7 @@ impl Container {
             extra_hosts,
             files,
             enforces_volume_size: _,
+            sealed,
         } = &self.options;
         if let Some(words) = entrypoint {
             rules.words("entrypoint", words);
@@ -108,6 +109,9 @@ impl Container {
         }
         rules.extra_hosts(extra_hosts);
         rules.files(files);
+        if let Some(sealed) = sealed {
+            rules.sealed(sealed);
+        }
         rules.distinct_paths(self);
         rules.0
     }
@@ -131,7 +135,9 @@ impl ContainerOptions {
             files,
             // The agent measures volumes itself, whichever runtime runs the container.
             enforces_volume_size: _,
+            sealed,
         } = self;
+        let has_sealed_files = sealed.iter().any(|one| !one.paths.is_empty());
         let all = [
             ("entrypoint", entrypoint.is_some(), true),
             ("command", !command.is_empty(), true),
@@ -145,6 +151,7 @@ impl ContainerOptions {
             ("hostname", hostname.is_some(), false),
             ("extraHosts", !extra_hosts.is_empty(), false),
             ("files", !files.is_empty(), true),
+            ("sealed", sealed.is_some(), has_sealed_files),
         ];
         let used = all.into_iter().filter(|(_, is_set, _)| *is_set);
         used.map(|(key, _, needs_image)| (key, needs_image))
@@ -255,6 +262,16 @@ impl Rules {
         }
     }
 
+    fn sealed(&mut self, sealed: &Sealed) {
+        self.mount_points("sealed", sealed.paths.iter());
+        let is_valid = sealed.app.starts_with('/')
+            && sealed.app.len() <= NAME_BYTES_MAX
+            && (1..=Sealed::DATA_BYTES_MAX).contains(&sealed.data.len());
+        let message = "must be as the masters have returned it: write sealedEnv or sealedFiles, \
+                       and deploy with `tepui run`";
+        self.require(is_valid, "sealed", message);
+    }
+
     /// Checks that no mount hides another one at the same path.
     fn distinct_paths(&mut self, container: &Container) {
         let volumes = container.volumes.iter();
@@ -264,7 +281,11 @@ impl Rules {
         let options = &container.options;
         let tmpfs = options.tmpfs.keys().map(|path| ("tmpfs", path));
         let files = options.files.keys().map(|path| ("files", path));
-        for (key, path) in tmpfs.chain(files) {
+        let sealed = options.sealed.iter().flat_map(|one| &one.paths);
+        for (key, path) in tmpfs
+            .chain(files)
+            .chain(sealed.map(|path| ("sealed", path)))
+        {
             let message = "must not use the path of another mount";
             self.require(paths.insert(path.as_str()), key, message);
         }

@@ -1,7 +1,7 @@
 //! Rejects contradictory container specs before anything is started.
 
 use super::Error;
-use super::{Bind, ContainerSpec, Mount, Namespace, Secret, Tmpfs};
+use super::{Bind, ContainerSpec, Directory, Mount, Namespace, Secret, Tmpfs};
 use std::path::{Component, Path};
 
 impl ContainerSpec {
@@ -75,6 +75,7 @@ impl Mount {
         match self {
             Mount::Bind(Bind { target, .. })
             | Mount::Tmpfs(Tmpfs { target, .. })
+            | Mount::Directory(Directory { target, .. })
             | Mount::Text { target, .. }
             | Mount::Cover { target, .. }
             | Mount::Secret(Secret { target, .. }) => target,

@@ -18,7 +18,7 @@ pub use docker::DockerProfile;
 pub use error::Error;
 pub use identity::{IdMap, Ids, User};
 pub use limits::Rlimit;
-pub use mount::{Bind, Mount, Persistent, Root, Secret, Tmpfs};
+pub use mount::{Bind, Directory, Entry, Mount, Persistent, Root, Secret, Tmpfs};
 pub use seccomp::Seccomp;
 
 use serde::{Deserialize, Serialize};

@@ -68,6 +68,43 @@ pub enum Mount {
         #[serde(rename = "folders")]
         directories: Vec<PathBuf>,
     },
+    /// A directory with files that exist only in memory.
+    Directory(Directory),
+}
+
+/// A directory with files that exist only in memory. Every user can read them.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct Directory {
+    /// The absolute path in the container.
+    pub target: PathBuf,
+    /// The members by their relative paths. A directory precedes its own members.
+    pub entries: Vec<(String, Entry)>,
+    /// The host id of the user and group of all members.
+    pub owner: u32,
+    /// Whether every user can also write.
+    pub is_writable: bool,
+}
+
+/// A member of a [`Directory`].
+#[derive(Clone, Serialize, Deserialize)]
+pub enum Entry {
+    /// A subdirectory.
+    Directory,
+    /// A file with its bytes.
+    File(Vec<u8>),
+    /// A file that can be executed.
+    Program(Vec<u8>),
+    /// A symbolic link with its target.
+    Link(String),
+}
+
+impl std::fmt::Debug for Directory {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        // Specs are logged, so omit the files.
+        f.debug_struct("Directory")
+            .field("target", &self.target)
+            .finish_non_exhaustive()
+    }
 }
 
 /// A file or directory of the host in a container.

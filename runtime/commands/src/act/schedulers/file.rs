@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use std::io::Read;
 use std::path::Path;
 use tepui_api::change::{Change, Planned};
+use tepui_compose::Scope;
 use tepui_core::time::Wall;
 use tepui_documents::{Kind, Lines, find_unknown_keys};
 use tepui_formats::short::{Expanded, describe, key_name};
@@ -60,21 +61,33 @@ impl Remark {
 }
 
 impl File {
-    /// Reads the file at `path`, or standard input for `-`.
-    pub(super) fn read(path: &Path) -> Result<File, Failure> {
+    /// Reads the `bytes` of the file at `path`, and has the masters seal what it asks for.
+    pub(super) fn read(
+        session: &mut Session<'_, '_>,
+        path: &Path,
+        bytes: &[u8],
+        scope: &Scope<'_>,
+    ) -> Result<File, Failure> {
         let name = path.display().to_string();
         let invalid = |why: String| Failure::usage(format!("cannot read {name}: {why}"));
-        let bytes = read_bytes(path).map_err(invalid)?;
-        let text = tepui_documents::text(&bytes).map_err(|error| invalid(error.to_string()))?;
-        let documents =
-            tepui_documents::read(&bytes).map_err(|error| invalid(error.to_string()))?;
-        let written: Vec<Value> = documents
+        let text = tepui_documents::text(bytes).map_err(|error| invalid(error.to_string()))?;
+        let documents = tepui_documents::read(bytes).map_err(|error| invalid(error.to_string()))?;
+        let mut written: Vec<Value> = documents
             .into_iter()
             .flat_map(|document| match document {
                 Value::Array(several) => several,
                 one => vec![one],
             })
             .collect();
+        for (index, value) in written.iter_mut().enumerate() {
+            let unsealed = tepui_compose::sealing::take(value, scope).map_err(|mistake| {
+                let line = Lines::of(&text).and_then(|all| all.line(index, &mistake.path));
+                let line = line.map_or_else(String::new, |line| format!(":{line}"));
+                let why = describe(&Problem::new(&mistake.path, &mistake.message));
+                Failure::new(code::FAILED, session.shown(&format!("{name}{line}: {why}")))
+            })?;
+            super::sealing::seal(session, value, &unsealed)?;
+        }
         let rule = "an app, a pod or a group needs an \"id\", a job a \"name\"";
         let mut definitions = Vec::new();
         let mut ignored = Vec::new();
@@ -209,7 +222,8 @@ impl Definition {
     }
 }
 
-fn read_bytes(path: &Path) -> Result<Vec<u8>, String> {
+/// Reads the file at `path`, or standard input for `-`.
+pub(super) fn read_bytes(path: &Path) -> Result<Vec<u8>, String> {
     let opened = match std::fs::File::open(path) {
         Err(_) if path == "-" => Ok(Box::new(std::io::stdin()) as Box<dyn Read>),
         opened => opened.map(|file| Box::new(file) as Box<dyn Read>),

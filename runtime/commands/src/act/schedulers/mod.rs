@@ -1,10 +1,12 @@
 //! Commands that change apps and jobs.
 
+mod compose;
 mod file;
 pub mod notices;
 mod once;
 pub mod queue;
 pub mod run;
+mod sealing;
 mod unserved;
 mod wait;
 
@@ -21,6 +23,7 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 use std::time::Duration;
 use tepui_api::change::{Change, DataEffect, Done, Planned};
+use tepui_api::error::ErrorCode;
 use tepui_api::routes::change::{ChangeOptions, ChangeRequest};
 use tepui_api::schedulers::{AppDetail, DEFINITION_KINDS};
 
@@ -43,6 +46,9 @@ pub struct Common {
     /// Whether the unknown keys of the definition were reported already.
     #[arg(skip)]
     has_warned: bool,
+    /// Whether to ask even if the change only adds.
+    #[arg(skip)]
+    always_asks: bool,
 }
 
 /// The flag of the changes that can separate an app from its data.
@@ -86,6 +92,9 @@ pub struct Waiting {
     /// Stop waiting after this time and exit with code 124. The change continues.
     #[arg(long, value_name = "TIME", value_parser = span, conflicts_with = "no_wait")]
     timeout: Option<Duration>,
+    /// Whether the output of each app's first failed task is printed.
+    #[arg(skip)]
+    shows_crashes: bool,
 }
 
 fn span(text: &str) -> Result<Duration, &'static str> {
@@ -135,6 +144,10 @@ pub struct Destroy {
     /// Treat the name as a job.
     #[arg(long)]
     job: bool,
+    /// Treat the name as a group or a Compose project, and remove all its apps. Its named volumes
+    /// stay.
+    #[arg(long, conflicts_with_all = ["job", "wipe"])]
+    group: bool,
     /// Delete the app's persistent volumes now, even if its scheduler would retain them. The named
     /// volumes that it mounts stay.
     #[arg(long, visible_alias = "delete-volumes", conflicts_with = "job")]
@@ -257,13 +270,20 @@ pub fn destroy(session: &mut Session<'_, '_>, flags: &Destroy) -> Result<(), Fai
     let name = flags.of.app.clone();
     let change = if flags.job {
         Change::DeleteJob { job: name }
+    } else if flags.group {
+        Change::DestroyGroup { group: name }
     } else {
         Change::Destroy {
             app: name,
             wipe: flags.wipe,
         }
     };
-    of_app(session, &flags.of, &change)?;
+    of_app(session, &flags.of, &change).map_err(|mut failure| {
+        if failure.cause == Some(ErrorCode::NotFound) && !flags.job && !flags.group {
+            failure.message += " For a group or a project, add --group. For a job, add --job.";
+        }
+        failure
+    })?;
     let common = &flags.of.common;
     if flags.wipe && !common.consent.dry_run {
         super::volumes::name_others(session, common.of.framework.as_deref(), &flags.of.app);
@@ -312,24 +332,41 @@ fn of_app(session: &mut Session<'_, '_>, flags: &OfApp, change: &Change) -> Resu
     deploy(session, change, &flags.common, flags.deploying).map(drop)
 }
 
-/// Applies a change and waits for its deployment, if any. Returns whether the deployment is waiting
-/// for a promotion.
+/// Where a command has left a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Outcome {
+    /// The command did not apply the change, or did not wait for it.
+    Open,
+    /// No instance had to start.
+    Unchanged,
+    AwaitsPromotion,
+    Deployed,
+}
+
+/// Applies a change and waits for its deployment, if any.
 fn deploy(
     session: &mut Session<'_, '_>,
     change: &Change,
     common: &Common,
     DeployFlags { force, waiting }: DeployFlags,
-) -> Result<bool, Failure> {
+) -> Result<Outcome, Failure> {
     let Some(done) = make(session, change, common, force)? else {
-        return Ok(false);
+        return Ok(Outcome::Open);
     };
     if waiting.no_wait {
-        return Ok(false);
+        return Ok(Outcome::Open);
     }
     if done.apps.is_empty() && matches!(change, Change::PutApp { .. } | Change::PutPod { .. }) {
-        wait::unchanged(session, &common.of, change.name())?;
+        let view: AppDetail = session.view(&common.of.path("apps", change.name()))?;
+        wait::unchanged(session, &common.of, &view.app)?;
     }
-    wait::deployment(session, &common.of, &done, waiting)
+    Ok(
+        match wait::deployment(session, &common.of, &done, waiting)? {
+            true => Outcome::AwaitsPromotion,
+            false if done.apps.is_empty() => Outcome::Unchanged,
+            false => Outcome::Deployed,
+        },
+    )
 }
 
 /// The options of a request for a preview.
@@ -355,16 +392,19 @@ fn send<T: DeserializeOwned>(
     options: ChangeOptions,
 ) -> Result<T, Failure> {
     let answer = session.post("change", &request(change, of, options));
-    answer.map_err(|failure| {
-        if let Some(message) = earlier_release::explain_mounts(&json!(change), &failure.message) {
-            return Failure::new(code::FAILED, message);
-        }
-        match failure.code {
-            // This is not a usage error: the scheduler rejected the change.
-            code::USAGE => Failure::new(code::FAILED, failure.message),
-            _ => failure,
-        }
-    })
+    answer.map_err(|failure| rejected(change, failure))
+}
+
+/// The command's failure after the request for `change` has failed.
+fn rejected(change: &Change, failure: Failure) -> Failure {
+    if let Some(message) = earlier_release::explain_mounts(&json!(change), &failure.message) {
+        return Failure::new(code::FAILED, message);
+    }
+    match failure.code {
+        // This is not a usage error: the scheduler rejected the change.
+        code::USAGE => Failure::new(code::FAILED, failure.message),
+        _ => failure,
+    }
 }
 
 /// Removes a "Fits" verdict from the preview, because the capacity check did not account for the
@@ -394,6 +434,7 @@ fn make(
         source,
         earlier,
         has_warned,
+        always_asks,
     }: &Common,
     force: bool,
 ) -> Result<Option<Done>, Failure> {
@@ -436,7 +477,7 @@ fn make(
         return report(session, *consent, &planned, &text).map(|()| None);
     }
     require_order(session, &planned, may_start_empty)?;
-    if !planned.only_adds || session.target.is_protected {
+    if !planned.only_adds || *always_asks || session.target.is_protected {
         agree(session, preview, *consent)?;
     }
     let options = ChangeOptions {

@@ -1,10 +1,11 @@
 //! `tepui run`: deploys definitions from a file, runs an existing job, or runs a single command.
 
-use super::file::File;
+use super::compose::{self, ComposeFlags};
+use super::file::{File, read_bytes};
 use super::once::{self, OnceFlags};
 use super::{
-    Common, DeployFlags, StartEmpty, Waiting, deploy, make, report, require_order, send, unserved,
-    wait,
+    Common, DeployFlags, Outcome, StartEmpty, Waiting, deploy, make, report, require_order, send,
+    unserved, wait,
 };
 use crate::failure::{Failure, code};
 use crate::files;
@@ -17,6 +18,8 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use tepui_api::change::{Change, Done, Planned};
 use tepui_api::schedulers::Run;
+use tepui_compose::Scope;
+use tepui_project::{Disk, absolute};
 
 /// The maximum number of bytes shown of a run's standard error.
 const ERROR_BYTES_MAX: u64 = 1 << 20;
@@ -37,13 +40,16 @@ const OF_COMMANDS: [&str; 8] = [
 #[derive(Clone, Debug, Default, Args)]
 #[command(group(ArgGroup::new("what").required(true).args(["file", "job", "words"])))]
 pub struct Flags {
-    /// A JSON or YAML file that defines apps, pods, groups or jobs, or - for standard input.
-    /// Definitions are deployed in order, and replace existing ones.
+    /// A Compose file or its directory, a JSON or YAML file that defines apps, pods, groups or
+    /// jobs, or - for standard input. Definitions are deployed in order, and replace existing ones.
     #[arg(conflicts_with_all = OF_COMMANDS)]
-    file: Option<PathBuf>,
-    /// Refuse a file that has an unknown key, instead of warning about it.
+    pub(super) file: Option<PathBuf>,
+    /// Refuse a file that has an unknown or ignored key, instead of warning about it.
     #[arg(long, requires = "file", conflicts_with = "job")]
-    strict: bool,
+    pub(super) strict: bool,
+    /// Let the file read and upload from this path outside its project. May be repeated.
+    #[arg(long = "allow_path", value_name = "PATH", requires = "file")]
+    pub(super) allowed_paths: Vec<PathBuf>,
     /// Run this job now, show its output, and return its exit code.
     #[arg(long, value_name = "NAME", conflicts_with_all = OF_COMMANDS)]
     job: Option<String>,
@@ -56,9 +62,11 @@ pub struct Flags {
     #[command(flatten)]
     pub(super) deploying: DeployFlags,
     #[command(flatten)]
-    data: StartEmpty,
+    pub(super) data: StartEmpty,
     #[command(flatten)]
     pub common: Common,
+    #[command(flatten)]
+    pub(super) compose: ComposeFlags,
 }
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
@@ -70,7 +78,19 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
 }
 
 fn run_file(session: &mut Session<'_, '_>, path: &Path, flags: &Flags) -> Result<(), Failure> {
-    let file = File::read(path)?;
+    let path = &compose::file_in(path)?;
+    let invalid = |why: String| Failure::usage(format!("cannot read {}: {why}", path.display()));
+    let bytes = read_bytes(path).map_err(invalid)?;
+    if tepui_project::is_compose(&bytes) {
+        return compose::run(session, path, flags);
+    }
+    if flags.compose != ComposeFlags::default() {
+        let text = "has no services, so the flags for Compose files do not apply: remove them";
+        return Err(Failure::usage(format!("{} {text}", path.display())));
+    }
+    let allowed = Vec::from_iter(flags.allowed_paths.iter().map(|path| absolute(path)));
+    let scope = Scope::around(&absolute(path), &Disk, &allowed);
+    let file = File::read(session, path, &bytes, &scope)?;
     file.check(session, &flags.common.of, flags.strict)?;
     let deployed = deploy_file(session, &file, path, flags);
     if !flags.common.consent.dry_run {
@@ -112,10 +132,13 @@ fn deploy_file(
             require_order(session, &planned, &common.may_start_empty)?;
         }
     }
+    let mut has_changed = false;
     for (index, change) in changes.iter().enumerate() {
+        let outcome = deploy(session, change, &common, flags.deploying)?;
+        has_changed |= outcome != Outcome::Unchanged;
         // Stop if this deployment is waiting for a promotion. Later definitions may depend on the
         // new version, and rolling it back would not undo them.
-        if deploy(session, change, &common, flags.deploying)? && index + 1 < changes.len() {
+        if outcome == Outcome::AwaitsPromotion && index + 1 < changes.len() {
             let text = "the remaining definitions were not deployed: promote, then run the file \
                      again";
             return Err(Failure::new(code::FAILED, text));
@@ -130,12 +153,12 @@ fn deploy_file(
         }
     }
     if !common.consent.dry_run && !flags.deploying.waiting.no_wait {
-        unserved::warn(session, &common.of, &changes);
+        unserved::warn(session, &common.of, &changes, has_changed);
     }
     Ok(())
 }
 
-fn with_user(mut change: Change, flags: &Flags) -> Change {
+pub(super) fn with_user(mut change: Change, flags: &Flags) -> Change {
     let Some(user) = &flags.user else {
         return change;
     };

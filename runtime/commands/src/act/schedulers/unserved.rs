@@ -39,7 +39,7 @@ fn concerns(alert: &RoutingAlert, ids: &[String]) -> bool {
 
 /// Prints warnings about the apps of `changes`, which have been deployed. This never fails the
 /// command, because the deployment has succeeded.
-pub fn warn(session: &mut Session<'_, '_>, of: &Scheduler, changes: &[Change]) {
+pub fn warn(session: &mut Session<'_, '_>, of: &Scheduler, changes: &[Change], has_changed: bool) {
     let mut ids = Vec::new();
     for change in changes {
         if let Change::PutApp { definition }
@@ -59,7 +59,9 @@ pub fn warn(session: &mut Session<'_, '_>, of: &Scheduler, changes: &[Change]) {
     if !first.is_ok_and(|list| list.balancers.is_some_and(|count| count > 0)) {
         return;
     }
-    session.around.world.sleep(VERDICT_TIME);
+    if has_changed {
+        session.around.world.sleep(VERDICT_TIME);
+    }
     let Ok(list) = session.view::<AppsWithAlerts>(&path) else {
         return;
     };

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tepui_api::change::Done;
 use tepui_api::error::ErrorCode;
 use tepui_api::schedulers::{
-    AppDetail, Deployment, FailedDeployment, JobDetail, Rollout, Rows, Run,
+    App, AppDetail, Deployment, FailedDeployment, JobDetail, Rollout, Rows, Run,
 };
 use tepui_api::time::{Moment, SECOND};
 
@@ -31,6 +31,9 @@ const OUTAGE_MAX: u64 = 60 * SECOND;
 /// The maximum number of apps listed in a progress line.
 const NAMED: usize = 3;
 
+/// How many lines of each output of a failed task are shown.
+const OUTPUT_LINES: usize = 40;
+
 /// The state of a command that is waiting, including the progress messages that it has printed so
 /// far.
 pub struct Watch {
@@ -41,6 +44,7 @@ pub struct Watch {
     why_at: Moment,
     /// The apps whose launches were delayed because their tasks kept exiting.
     crashed: BTreeSet<String>,
+    shows_crashes: bool,
 }
 
 impl Watch {
@@ -53,6 +57,7 @@ impl Watch {
             why: String::new(),
             why_at: Moment(now.0 + QUIET),
             crashed: BTreeSet::new(),
+            shows_crashes: false,
         }
     }
 
@@ -166,6 +171,7 @@ pub fn deployment(
         return Ok(false);
     };
     let mut watch = Watch::new(session.now(), waiting.timeout);
+    watch.shows_crashes = waiting.shows_crashes;
     session.around.world.follow_changes(true);
     let ended = until_ended(session, of, id, &mut watch);
     // What follows may need its full pause, such as the wait for the load balancers' verdict.
@@ -181,9 +187,14 @@ pub fn deployment(
     // Read the apps to learn the outcome. The scheduler records a deployment's outcome only in its
     // apps, and only if it did not succeed.
     let mut apps = Vec::new();
+    let mut removed = None;
     for name in &done.apps {
-        let AppDetail { app, .. } = watch.read(session, &of.path("apps", name))?;
-        apps.push((name, app));
+        match watch.read(session, &of.path("apps", name)) {
+            Ok(AppDetail { app, .. }) => apps.push((name, app)),
+            // A rollback removes the new apps that have never started.
+            Err(failure) if failure.cause == Some(ErrorCode::NotFound) => removed = Some(failure),
+            Err(failure) => return Err(failure),
+        }
     }
     // A new app in a group has no version to roll back to, so only the other apps record the
     // rollback.
@@ -196,17 +207,22 @@ pub fn deployment(
         let is_cause = failed_deployment.is_some_and(|last| last.is_caused_by(&app.id));
         (!failed_deployment.is_some_and(is_reverted), !is_cause)
     });
-    for (name, app) in apps {
+    for (name, app) in &apps {
         let failed_deployment = app.progress.failed_deployment.as_ref();
-        if let Some(failed_deployment) =
-            failed_deployment.filter(|failed_deployment| failed_deployment.deployment_id == *id)
-        {
-            return Err(outcome(session, of, name, failed_deployment, &mut watch)?);
+        if let Some(failed) = failed_deployment.filter(|last| last.deployment_id == *id) {
+            show_failed_step(session, of, failed);
+            return Err(outcome(session, of, name, failed, &mut watch)?);
         }
+    }
+    removed.map_or(Ok(()), Err)?;
+    for (name, app) in apps {
         let is_replaced = done.version.as_ref().is_some_and(|own| app.version > *own);
         // Check for missing instances only if the count is fixed. The autoscaler may have just
         // raised it.
-        let is_fixed = !app.progress.every_agent && app.progress.autoscale.is_none();
+        // A rollback lets a running step finish, and does not wait for it.
+        let is_fixed = !app.progress.every_agent
+            && app.progress.autoscale.is_none()
+            && app.progress.step.is_none();
         let is_short = is_fixed && app.progress.serving < app.instances;
         let state = session.shown(&format!("{name}: {}", app.summary()));
         let problem = if is_replaced {
@@ -231,17 +247,41 @@ pub fn deployment(
     Ok(false)
 }
 
+/// Prints the end of the output of the step that has made a deployment fail, if one has.
+fn show_failed_step(session: &mut Session<'_, '_>, of: &Scheduler, failed: &FailedDeployment) {
+    if let Some(name) = &failed.failed_in {
+        show_output(session, of, name, |view| view.app.progress.step?.task_id);
+    }
+}
+
+fn show_output(
+    session: &mut Session<'_, '_>,
+    of: &Scheduler,
+    name: &str,
+    task: fn(AppDetail) -> Option<String>,
+) {
+    let view = session.view::<AppDetail>(&of.path("apps", name)).ok();
+    if let Some(task_id) = view.and_then(task)
+        && let Err(failure) = crate::logs::quote(session, name, &task_id, OUTPUT_LINES)
+    {
+        let name = session.shown(name);
+        session.hint(format_args!(
+            "The output of {name} cannot be read: {}",
+            failure.message
+        ));
+    }
+}
+
 /// Handles an unchanged definition: fails if its last deployment failed and the app has not
 /// recovered. Otherwise, rerunning a failed pipeline would pass.
-pub fn unchanged(session: &mut Session<'_, '_>, of: &Scheduler, name: &str) -> Result<(), Failure> {
-    let AppDetail { app, .. } = session.view(&of.path("apps", name))?;
+pub fn unchanged(session: &Session<'_, '_>, of: &Scheduler, app: &App) -> Result<(), Failure> {
     let is_short = app.progress.serving < app.instances || app.progress.outdated > 0;
     let has_failed =
         |last: &&FailedDeployment| last.is_current && last.outcome == "failed" && is_short;
     let Some(last) = app.progress.failed_deployment.as_ref().filter(has_failed) else {
         return Ok(());
     };
-    let again = of.command("restart", name);
+    let again = of.command("restart", &app.id);
     let text = format!(
         "nothing has changed, and the last deployment {} `{again}` tries again",
         last.text()
@@ -263,10 +303,15 @@ fn until_ended(
         let Some(one) = rows.items.first() else {
             return Ok(None);
         };
-        let apps = one
-            .current
-            .apps
+        // List first the apps that are at work, because the others wait for them or have finished.
+        let mut current = Vec::from_iter(&one.current.apps);
+        current.sort_by_key(|app| {
+            let is_ready = app.progress.serving >= app.instances && app.progress.outdated == 0;
+            (app.progress.pending, is_ready)
+        });
+        let apps = current
             .iter()
+            .filter(|app| !app.progress.pending)
             .take(NAMED)
             .map(|app| {
                 let rollout = app
@@ -283,18 +328,20 @@ fn until_ended(
             0 | 1 => apps,
             count => format!("Step {} of {count}. {apps}", one.step),
         };
-        let why = one
-            .current
-            .apps
-            .iter()
-            .find_map(|app| app.progress.why.as_deref());
+        let why = current.iter().find_map(|app| app.progress.why.as_deref());
         watch.show(session, progress, why);
         let delayed = one
             .current
             .apps
             .iter()
             .filter(|app| app.progress.status == "delayed");
-        watch.crashed.extend(delayed.map(|app| app.id.clone()));
+        for app in delayed {
+            if watch.crashed.insert(app.id.clone()) && watch.shows_crashes {
+                show_output(session, of, &app.id, |view| {
+                    Some(view.last_failure?.task_id)
+                });
+            }
+        }
         let mut apps = one.current.apps.iter();
         let held = apps.find(|app| app.progress.rollout.iter().any(Rollout::needs_promotion));
         // Keep waiting while other apps in this step are still progressing, because their canaries
@@ -333,8 +380,12 @@ fn outcome(
         }
         text += &format!(" Now {}.", app.summary());
     }
-    let see = of.command("apps", name);
-    let text = format!("the deployment of {name} {text} See `{see}`");
+    let cause = failed_deployment.failed_in.as_deref().unwrap_or(name);
+    let see = of.command("apps", cause);
+    let text = match cause == name {
+        true => format!("the deployment of {name} {text} See `{see}`"),
+        false => format!("the deployment of {name}, together with {cause}, {text} See `{see}`"),
+    };
     Ok(Failure::new(code, session.shown(&text)))
 }
 

@@ -314,6 +314,7 @@ impl Call {
                     hints: self.hints.list(),
                     paused: changed.is_paused,
                     unchanged: changed.is_unchanged,
+                    runs: plan.steps_to_run().map(ToString::to_string).collect(),
                     ..ChangeReport::default()
                 };
                 write::data::add(&mut report, changed);

@@ -6,11 +6,13 @@ use crate::marathon::probes::Unchecked;
 use crate::marathon::request::Embed;
 use crate::marathon::volumes::Measurements;
 use std::collections::BTreeMap;
-use tepui_api::schedulers::{ForcedStop, Notices, Progress, Report};
+use tepui_api::schedulers::{ForcedStop, LastRun, Notices, Progress, Report};
 use tepui_core::model::TaskState;
 use tepui_core::time::{Now, Wall};
 use tepui_process::access::Caller;
-use tepui_services::{AppView, Failure, LoadView, PathId, RolloutView, Services, Task};
+use tepui_services::{
+    AppView, Failure, LoadView, PathId, RolloutView, Services, StepOutcome, Task,
+};
 
 /// How long a failure counts as recent. The masters use the same period.
 const LATELY_MILLIS: i64 = 10 * 60 * 1000;
@@ -219,6 +221,7 @@ impl Context {
             None if view.deployment.is_some() => "deploying",
             None if view.instances == 0 => "suspended",
             None if is_short(view) => "degraded",
+            None if view.completed >= view.instances => "completed",
             None => "running",
         }
     }
@@ -263,7 +266,7 @@ impl Context {
             why,
             not_reachable: self.not_reachable.clone(),
             every_agent: app.every_agent,
-            serving: current.clone().filter(|task| task.is_ready()).count() as u32,
+            serving: current.clone().filter(|task| task.is_ready()).count() as u32 + view.completed,
             outdated: (view.tasks.len() - current.count()) as u32,
             unknown: silent::unknown(view).count() as u32,
             secrets: app.secret_names().into_iter().map(String::from).collect(),
@@ -272,6 +275,8 @@ impl Context {
             failed_deployment: adaptive::failed_deployment(view),
             autoscale: load.as_ref().map(|load| adaptive::autoscale(view, load)),
             pod: app.pod.is_some(),
+            pending: view.is_pending,
+            step: app.is_step().then(|| last_run(view)),
         }
     }
 
@@ -344,13 +349,28 @@ pub fn notices(view: &AppView) -> Notices {
     }
 }
 
+fn last_run(view: &AppView) -> LastRun {
+    let run = view.step_run.as_ref();
+    let outcome = match run.map(|run| run.outcome) {
+        None => "none",
+        Some(None) => "running",
+        Some(Some(StepOutcome::Succeeded)) => "succeeded",
+        Some(Some(StepOutcome::Failed)) => "failed",
+        Some(Some(StepOutcome::Unknown)) => "unknown",
+    };
+    LastRun {
+        outcome: outcome.into(),
+        task_id: run.map(|run| run.task_id.to_string()),
+    }
+}
+
 /// Whether the app has fewer ready instances than it should.
 fn is_short(view: &AppView) -> bool {
     let app = &view.definition.app;
     let ready = view.tasks.values().filter(|task| task.is_ready()).count();
     match app.every_agent {
         true => ready < view.tasks.len(),
-        false => ready < view.instances as usize,
+        false => ready < view.needed_tasks(),
     }
 }
 

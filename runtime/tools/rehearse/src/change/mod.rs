@@ -216,6 +216,7 @@ impl Change {
     /// How many instances of an app should be ready at the end.
     pub fn wanted(&self, id: &str, cluster: &Cluster) -> u32 {
         match self.orders.after.get(id) {
+            Some(app) if app.is_step() => 0,
             Some(app) if !app.every_agent || app.instances == 0 => app.instances,
             _ => cluster.serving(id),
         }

@@ -249,7 +249,7 @@ impl Planner<'_> {
         self.ask(change.clone(), true)?;
         let mut named = Vec::new();
         change.each_app(&mut |app| {
-            let program = app.take_program();
+            let program = crate::copy::take_program(app);
             let is_same = self.programs.and_then(|all| all.get(app.id.as_str())) == Some(&program);
             let current = if is_same {
                 self.cluster.apps.get(app.id.as_str())

@@ -1,5 +1,6 @@
 //! The job pages: the list, one job's details, the calendar and the dependency graph.
 
+use super::graph::Drawing;
 use super::{Links, clock, pretty, sentence, when};
 use crate::html as h;
 use crate::pages::{Button, Frame, page};
@@ -7,16 +8,9 @@ use askama::Template;
 use askama::filters::Safe;
 use tepui_api::rights::{Object, Verb};
 use tepui_api::routes::jobs;
-use tepui_api::schedulers::{Api, Calendar, Graph, Job, JobDetail, Rows, SLOTS, Wanted};
+use tepui_api::schedulers::{Api, Calendar, Job, JobDetail, Rows, SLOTS, Wanted};
 use tepui_api::time::Moment;
 use tepui_api::{Context, Response, Stop};
-
-/// The size of a job's box in the graph, and the distance from one box to the next, in pixels.
-const BOX: [usize; 2] = [184, 44];
-const PITCH: [usize; 2] = [240, 56];
-
-/// The maximum number of characters of a job's name that fit into its box.
-const NAME_CHARS_MAX: usize = 22;
 
 #[derive(Template)]
 #[template(path = "schedulers/jobs.html")]
@@ -108,50 +102,7 @@ impl CalendarPage<'_> {
 struct GraphPage<'a> {
     frame: Frame<'a>,
     links: Links<'a>,
-    view: &'a Graph,
-}
-
-impl GraphPage<'_> {
-    /// The upper left corner of a job's box.
-    fn corner(&self, index: usize) -> [usize; 2] {
-        let node = &self.view.nodes[index];
-        [node.column * PITCH[0] + 2, node.row * PITCH[1] + 2]
-    }
-
-    fn size(&self, axis: usize) -> usize {
-        let ends = (0..self.view.nodes.len()).map(|index| self.corner(index)[axis] + BOX[axis]);
-        ends.max().unwrap_or(0) + 2
-    }
-
-    /// Draws either the on-success links or all other links, as one SVG path with arrowheads.
-    fn arrows(&self, on_success: bool) -> Safe<String> {
-        let is_wanted = |child: usize| (self.view.nodes[child].after == "after") == on_success;
-        let links = self.view.links.iter().filter(|link| is_wanted(link.1));
-        let arrows = links.map(|&(parent, child)| {
-            let ([x, y], [end, end_y]) = (self.corner(parent), self.corner(child));
-            let x = x + BOX[0];
-            let y = y + BOX[1] / 2;
-            let end_y = end_y + BOX[1] / 2;
-            let bend = (PITCH[0] - BOX[0]) / 2;
-            let out = x + bend;
-            let into = end.saturating_sub(bend);
-            format!("M{x} {y}C{out} {y} {into} {end_y} {end} {end_y}m-6 -4l6 4l-6 4")
-        });
-        Safe(arrows.collect())
-    }
-
-    fn parents(&self, child: usize) -> String {
-        let links = self.view.links.iter().filter(|link| link.1 == child);
-        let names = links.map(|link| tepui_api::query::start(&self.view.nodes[link.0].name, 100));
-        names.take(10).collect::<Vec<_>>().join(", ")
-    }
-}
-
-fn fitted(name: &str) -> String {
-    match name.chars().nth(NAME_CHARS_MAX) {
-        None => name.to_string(),
-        Some(_) => name.chars().take(NAME_CHARS_MAX - 1).chain(['…']).collect(),
-    }
+    drawing: Drawing<'a>,
 }
 
 pub fn list(context: &Context<'_>) -> Result<Response, Stop> {
@@ -235,6 +186,9 @@ pub fn graph(context: &Context<'_>) -> Result<Response, Stop> {
     page(&GraphPage {
         frame: links.below(Api::Chronos, "Job dependencies"),
         links,
-        view: &view,
+        drawing: Drawing {
+            view: &view,
+            group: None,
+        },
     })
 }

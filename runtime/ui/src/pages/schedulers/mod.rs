@@ -4,6 +4,8 @@ pub mod apps;
 mod backups;
 pub mod change;
 pub mod define;
+mod graph;
+pub mod group;
 pub mod jobs;
 pub mod log;
 pub mod queue;

@@ -46,6 +46,8 @@ pub struct Operator {
     has_backups: bool,
     /// Whether the role of the apps may be marked as preemptible.
     are_apps_marked: bool,
+    /// Whether the site's file has a step.
+    pub(super) has_step: bool,
     pub(super) started: Started,
 }
 
@@ -82,6 +84,7 @@ impl Operator {
             clone: None,
             has_backups: false,
             are_apps_marked: false,
+            has_step: false,
             started: Started::default(),
         }
     }
@@ -133,6 +136,17 @@ impl Operator {
     /// Adds the orders that mark the role of the batch work, or that of the apps, as preemptible.
     pub fn add_sharing(&mut self) {
         self.groups.push((4, Operator::change_marks));
+    }
+
+    /// Chooses whether the site's file has a step.
+    #[must_use]
+    pub fn with_step(self, has_step: bool) -> Operator {
+        Operator { has_step, ..self }
+    }
+
+    /// Adds deployments with a step and with `dependsOn`.
+    pub fn add_steps(&mut self) {
+        self.groups.push((10, Operator::deploy_with_step));
     }
 
     /// If a cloned host exists, returns the order that removes the clone by replacing its disk.
@@ -193,6 +207,7 @@ impl Operator {
             is_on_network: false,
             routing_seed: None,
             has_backups: self.has_backups,
+            awaits: false,
         }
     }
 
@@ -245,6 +260,19 @@ impl Operator {
             build.routing_seed = Some(self.rng.next_u64());
         }
         Some(order)
+    }
+
+    fn deploy_with_step(&mut self, _: &Overview) -> Option<Order> {
+        let workload = self.pick([Workload::Web, Workload::Migration])?;
+        let build = Build {
+            is_broken: self.rng.chance(1, 5),
+            instances: self.instances(workload),
+            canaries: self.pick([0, 1])?,
+            awaits: self.rng.chance(5, 6),
+            ..self.good_build(workload)
+        };
+        let force = self.rng.chance(1, 2);
+        Some(Order::Deploy { build, force })
     }
 
     fn change_backups(&mut self, overview: &Overview) -> Option<Order> {

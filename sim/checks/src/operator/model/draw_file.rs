@@ -2,7 +2,7 @@
 
 use super::draw::Operator;
 use super::{
-    AppSpec, MountSpec, OWN_PATH, Order, Overview, SiteFile, SiteOrder, Storage, Usage,
+    AppSpec, MountSpec, OWN_PATH, Order, Overview, STEP, SiteFile, SiteOrder, Storage, Usage,
     VOLUME_NAMES, VolumeSpec,
 };
 
@@ -120,6 +120,16 @@ impl Operator {
     }
 
     fn deploy_file(&mut self, mut file: SiteFile) -> Order {
+        if self.has_step && !file.apps.contains_key(STEP) {
+            let mounts = file.apps.get("web").map(|web| web.mounts().to_vec());
+            let storage = mounts
+                .filter(|all| !all.is_empty())
+                .map_or(Storage::None, Storage::Mounts);
+            file.apps.insert(STEP.into(), self.new_app(storage));
+        }
+        if let Some(step) = file.apps.get_mut(STEP) {
+            (step.instances, step.is_routed, step.only_on) = (0, false, None);
+        }
         if self.rng.chance(5, 6) {
             correct(&mut file);
         }

@@ -18,7 +18,7 @@ pub use ledger::{Launch, Ledger};
 pub use operations::{DataSource, LONG_TIMEOUT, MEDIUM_TIMEOUTS, OperationOrder, TaskMove, Work};
 pub use rules::Expectation;
 pub use site::{
-    AppSpec, CopyRow, CopyState, JOB_VOLUMES, MountSpec, OWN_PATH, Owner, SITE, SiteFile,
+    AppSpec, CopyRow, CopyState, JOB_VOLUMES, MountSpec, OWN_PATH, Owner, SITE, STEP, SiteFile,
     SiteOrder, SiteTask, SiteView, Storage, Usage, VOLUME_NAMES, VolumeSpec,
 };
 
@@ -48,6 +48,8 @@ pub enum Workload {
     Pair,
     /// A pod with a volume.
     Pod,
+    /// A step, which `Web` may await.
+    Migration,
 }
 
 impl Workload {
@@ -75,13 +77,15 @@ impl Workload {
             Workload::Database => "/shop/db",
             Workload::Pair => "/pair",
             Workload::Pod => "/store",
+            Workload::Migration => "/shop/migrate",
         }
     }
 
     /// Returns the workload whose app has this id, if there is one.
     #[must_use]
     pub fn of(id: &str) -> Option<Workload> {
-        Workload::ALL.into_iter().find(|one| one.id() == id)
+        let mut all = Workload::ALL.into_iter().chain([Workload::Migration]);
+        all.find(|one| one.id() == id)
     }
 
     /// The maximum number of instances that the operator requests.
@@ -90,7 +94,7 @@ impl Workload {
         match self {
             Workload::Web => 3,
             Workload::Pair => 2,
-            Workload::Daemon | Workload::Database | Workload::Pod => 1,
+            Workload::Daemon | Workload::Database | Workload::Pod | Workload::Migration => 1,
         }
     }
 }
@@ -118,6 +122,8 @@ pub struct Build {
     pub routing_seed: Option<u64>,
     /// Whether the app's volumes are backed up on a schedule, if it is an app with volumes.
     pub has_backups: bool,
+    /// Whether the app has `dependsOn`.
+    pub awaits: bool,
 }
 
 /// The state of the cluster as an operator sees it in the output of the commands that list apps,

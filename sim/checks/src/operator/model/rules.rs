@@ -2,7 +2,8 @@
 //! volumes its preview names.
 
 use super::{
-    AppSpec, CopyState, MountSpec, OWN_PATH, Owner, SiteFile, SiteView, Storage, Usage, VolumeSpec,
+    AppSpec, CopyState, MountSpec, OWN_PATH, Owner, STEP, SiteFile, SiteView, Storage, Usage,
+    VolumeSpec,
 };
 use std::collections::BTreeSet;
 
@@ -50,7 +51,9 @@ impl SiteFile {
         }
         for (name, spec) in &self.volumes {
             let users = self.users(name);
-            let running = users.iter().filter(|(_, app)| app.instances > 0);
+            let running = users
+                .iter()
+                .filter(|(user, app)| app.instances > 0 || *user == STEP);
             let mut usages = Vec::from_iter(running.filter_map(|(_, app)| app.usage(name)));
             usages.sort();
             if matches!(usages[..], [.., weaker, stronger] if weaker.excludes(stronger)) {

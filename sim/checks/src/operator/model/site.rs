@@ -57,6 +57,9 @@ pub struct VolumeSpec {
     pub backup_app: Option<String>,
 }
 
+/// The name of the only step. It awaits `db`, and `web` awaits it. It has no instances that last.
+pub const STEP: &str = "migrate";
+
 /// The definition of an app. Only the app `proxy` runs on every agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AppSpec {

@@ -6,8 +6,8 @@ use std::time::Duration;
 use tepui_core::resources::Scalar;
 use tepui_core::rng::Rng;
 use tepui_services::{
-    App, BackupPolicy, HealthCheck, PathId, Pod, PodContainer, PodMount, PodVolume,
-    PodVolumeSource, UnreachableStrategy, UpgradeStrategy,
+    App, Awaited, BackupPolicy, HealthCheck, PathId, Pod, PodContainer, PodMount, PodVolume,
+    PodVolumeSource, Restart, UnreachableStrategy, UpgradeStrategy,
 };
 use tepui_workload::{Container, ContainerKind, Network, PersistentVolume, Volume, VolumeSource};
 
@@ -50,6 +50,13 @@ pub fn definition(build: &Build) -> App {
             app.dependencies = vec![path(Workload::Database)];
             app.rollout.canaries = build.canaries;
         }
+        Workload::Migration => {
+            app.lifecycle.restart = Restart::Step;
+            app.unreachable = UnreachableStrategy::Disabled;
+            if !build.is_broken {
+                app.cmd = Some(format!("sleep {}", 1 + build.number % 4));
+            }
+        }
         Workload::Daemon => app.every_agent = true,
         Workload::Database => {
             add_volume(&mut app, build);
@@ -62,6 +69,14 @@ pub fn definition(build: &Build) -> App {
             add_volume(&mut app, build);
             make_pod(&mut app);
         }
+    }
+    if build.awaits {
+        let awaited = match build.workload {
+            Workload::Web => (Workload::Migration, Awaited::Completed),
+            _ if build.number.is_multiple_of(2) => (Workload::Database, Awaited::Started),
+            _ => (Workload::Database, Awaited::Healthy),
+        };
+        app.lifecycle.depends_on.insert(path(awaited.0), awaited.1);
     }
     if build.has_backups && app.is_resident() && app.pod.is_none() {
         app.backup = Some(backup_policy(build.number));

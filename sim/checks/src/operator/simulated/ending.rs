@@ -91,10 +91,34 @@ impl SimulatedOperator {
                 return Some(Order::SetAside(volume.id.clone()));
             }
         }
+        if let Some(step) = leader.app(&super::apps::path(Workload::Migration)) {
+            let why = leader.why(now, &step.definition.app.id).unwrap_or_default();
+            // A forced change keeps the pause of a due step. The advice can then be on the app that
+            // the step waits for.
+            let awaited = leader.why(now, &super::apps::path(Workload::Database));
+            let mut reasons = awaited.iter().chain([&why]);
+            let is_paused = reasons.any(|reason| reason.contains("tepui resume"));
+            if let Some(id) = step.deployment.filter(|_| is_paused) {
+                return Some(Order::Steer(id.to_string(), Steering::Resume));
+            } else if why.contains("tepui restart") {
+                return Some(Order::Restart(Workload::Migration));
+            } else if why.contains("the step failed") {
+                let build = self.operator.good_build(Workload::Migration);
+                return Some(Order::Deploy { build, force: true });
+            } else if why.contains("mark-gone")
+                && let Some(task) = step.tasks.values().next()
+            {
+                let agent_id = task.agent.id.to_string();
+                return Some(Order::MarkGone { agent_id });
+            }
+        }
         // A good build can miss its deadline while the app waits for its data, and is then rolled
         // back. If that leaves the app with a broken build, deploy a good build again.
         for view in leader.apps(&PathId::root()) {
             let app = &view.definition.app;
+            if app.is_step() && app.instances == 0 {
+                continue;
+            }
             if view.failed_deployment.is_some() && app.pod.is_none() && super::apps::is_broken(app)
             {
                 let workload = Workload::of(view.definition.app.id.as_str())?;
@@ -117,7 +141,7 @@ impl SimulatedOperator {
             let app = &view.definition.app;
             let wanted = match app.every_agent {
                 true => self.hosts.len(),
-                false => view.instances as usize,
+                false => view.needed_tasks(),
             };
             let serving = view
                 .tasks

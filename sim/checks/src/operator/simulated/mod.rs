@@ -17,6 +17,7 @@ mod rescuable;
 mod routing;
 pub(super) mod script;
 pub(super) mod site;
+mod steps;
 
 use super::model::{
     APPS_ROLE, Approvals, HostRow, Ledger, Operator, Order, Overview, Verdict, VolumeId,
@@ -62,6 +63,8 @@ pub(crate) struct Settings {
     backups: bool,
     /// Whether the operator also marks the roles `batch` and `services` as preemptible.
     sharing: bool,
+    /// Whether the operator also uses a step and `dependsOn`.
+    steps: bool,
     #[serde(skip)]
     script: Option<Script>,
 }
@@ -74,6 +77,7 @@ impl Default for Settings {
             routing: false,
             backups: false,
             sharing: false,
+            steps: false,
             script: None,
         }
     }
@@ -108,6 +112,7 @@ pub(crate) struct SimulatedOperator {
     copies: copy::Copies,
     deadlines: deadlines::Deadlines,
     expiries: expiries::Expiries,
+    steps: steps::Steps,
     new_clone: Option<disks::NewClone>,
     /// The volumes whose disks are not mounted, each with its host.
     unmounted: BTreeMap<VolumeId, String>,
@@ -189,6 +194,9 @@ impl Users for SimulatedOperator {
         if settings.sharing {
             operator.add_sharing();
         }
+        if settings.steps {
+            operator.add_steps();
+        }
         let backups = settings.backups.then(|| backups::Backups::new(&mut rng));
         SimulatedOperator {
             every: settings.every,
@@ -214,6 +222,7 @@ impl Users for SimulatedOperator {
             copies: copy::Copies::default(),
             deadlines: deadlines::Deadlines::default(),
             expiries: expiries::Expiries::default(),
+            steps: steps::Steps::default(),
             new_clone: None,
             unmounted: BTreeMap::new(),
             launched: 0,
@@ -373,6 +382,8 @@ impl Users for SimulatedOperator {
             && let Some(framework_id) = cx.framework_id()
         {
             cx.intervene(Intervention::RestoredFromBackup(framework_id.clone()));
+            // The backup does not know what has run since.
+            self.steps = steps::Steps::default();
         }
         // The previous leader may have stored a deletion, and died before it emitted the event.
         let keys = cx.leader().into_iter().flat_map(|one| one.entries().keys());
@@ -406,6 +417,8 @@ impl Users for SimulatedOperator {
         }
         let verdict = self.check_expiries(cx, leader);
         enforce(cx, verdict);
+        let verdict = self.steps.check_launches(leader);
+        enforce(cx, verdict);
         let verdict = self.check_launches(cx, leader);
         enforce(cx, verdict);
     }
@@ -414,11 +427,14 @@ impl Users for SimulatedOperator {
         if !self.network.on_process_start(cx, process) {
             cx.end_process(&process.task.task_id, 1);
         }
+        let verdict = self.steps.on_start(cx, process);
+        enforce(cx, verdict);
         let verdict = self.open_volumes(cx, process);
         enforce(cx, verdict);
     }
 
-    fn on_process_end(&mut self, cx: &mut Context<'_>, process: &Process, _status: Option<i32>) {
+    fn on_process_end(&mut self, cx: &mut Context<'_>, process: &Process, status: Option<i32>) {
+        self.steps.on_end(process, status);
         self.network.on_process_end(cx, process);
         let instance = Task::instance_of(&process.task.task_id);
         self.ended_at.entry(instance).or_insert(cx.now());

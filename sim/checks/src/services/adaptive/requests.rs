@@ -43,6 +43,7 @@ fn rollout(app: &App, rng: &mut Rng) -> Rollout {
         canaries,
         auto_promote: (canaries > 0 && rng.chance(1, 2)).then_some(Duration::from_secs(3)),
         min_uptime: pick(rng, &[None, None, Some(0), Some(3)]).map(Duration::from_secs),
+        warms_up: false,
     }
 }
 

@@ -10,6 +10,7 @@
 //! | `upgrades-follow-the-guide` | upgrade strategy, minimum uptime, dependencies, force |
 //! | `rollouts-follow-the-guide` | deadlines, rollbacks, and the history of versions |
 //! | `approvals-follow-the-guide` | canaries, pauses, and changes during them |
+//! | `steps-follow-the-guide` | steps, `dependsOn`, `restartPolicy` and `warmUp` |
 //! | `scaling-follows-the-guide` | autoscaling and sleep |
 //! | `placement-follows-the-guide` | moves, maintenance, constraints, roles |
 //! | `every-agent-follows-the-guide` | apps on every agent, and their rolling updates |
@@ -43,6 +44,7 @@ mod refusals;
 mod rollouts;
 mod scaling;
 mod secrets;
+mod steps;
 mod surplus;
 mod upgrades;
 mod volumes;
@@ -54,13 +56,14 @@ use tepui_services::{Change, PathId};
 
 type Experiment = fn(&mut Bench) -> Checked;
 
-const PROMISES: [(&str, &[Experiment]); 20] = [
+const PROMISES: [(&str, &[Experiment]); 21] = [
     ("services.checks-follow-the-guide", checks::ALL),
     ("services.crashes-follow-the-guide", crashes::ALL),
     ("services.kills-follow-the-guide", kills::ALL),
     ("services.upgrades-follow-the-guide", upgrades::ALL),
     ("services.rollouts-follow-the-guide", rollouts::ALL),
     ("services.approvals-follow-the-guide", approvals::ALL),
+    ("services.steps-follow-the-guide", steps::ALL),
     ("services.scaling-follows-the-guide", scaling::ALL),
     ("services.placement-follows-the-guide", placement::ALL),
     ("services.every-agent-follows-the-guide", every_agent::ALL),

@@ -123,6 +123,15 @@ impl AppUsers {
         let command = (app.pod.as_ref()).map_or(&app.cmd, |pod| &pod.containers[container].cmd);
         let script = command.as_deref().and_then(|line| Script::parse(line).ok());
         let mut program = crate::own::program(&behaviour, script, process, &mut self.rng);
+        if app.is_step() && program.exit.is_none() {
+            // A step ends when another program would become healthy.
+            let has_failed = behaviour.never_healthy || behaviour.fails.draw(&mut self.rng);
+            let end = match behaviour.never_healthy {
+                true => cx.now() + crate::own::HEALTHY_AFTER,
+                false => program.healthy.start,
+            };
+            program.exit = Some((end, has_failed.into()));
+        }
         let existing = self
             .script
             .existing

@@ -107,7 +107,7 @@ fn lacks_agents(cx: &Context<'_>, view: &AppView, script: &AppScript) -> bool {
 fn wanted(view: &AppView) -> usize {
     let app = &view.definition.app;
     if !app.every_agent || app.instances == 0 {
-        return view.instances as usize;
+        return view.needed_tasks();
     }
     let tasks = view.tasks.values();
     let reachable = tasks.filter(|task| task.unreachable_since.is_none());

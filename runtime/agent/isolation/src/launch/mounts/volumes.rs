@@ -3,8 +3,9 @@
 use super::super::Explain;
 use super::tree::Tree;
 use super::{cover, filesystem, named, read_only, root};
-use crate::spec::{Bind, Mount, Persistent, Secret, Tmpfs};
+use crate::spec::{Bind, Directory, Entry, Mount, Persistent, Secret, Tmpfs};
 use rustix::fs::{AtFlags, Mode, OFlags, ResolveFlags, chmodat, fstat, open, openat};
+use rustix::fs::{Gid, Uid, chownat, mkdirat, symlinkat};
 use rustix::io::Errno;
 use rustix::mount::{MountAttrFlags, OpenTreeFlags, open_tree};
 use std::fs::File;
@@ -44,6 +45,8 @@ enum Access {
     /// Writable, with the permissions of the directory that the mount hides.
     WriteAsHidden,
     Read,
+    /// Read-only, once the mount points of other volumes have been created in it.
+    ReadLater,
     /// Read-only, including all submounts.
     ReadAll,
 }
@@ -54,7 +57,8 @@ pub(super) fn prepare(mounts: &[Mount]) -> Result<Vec<Volume<'_>>, String> {
     let mounts = mounts.iter();
     let opened = mounts.map(|mount| match mount {
         Mount::Bind(bind) => self::bind(bind),
-        Mount::Tmpfs(directory) => tmpfs(directory),
+        Mount::Tmpfs(directory) => tmpfs_at(&directory.target, directory),
+        Mount::Directory(directory) => self::directory(directory),
         Mount::Secret(secret) => in_memory(&secret.target, &secret.contents, Some(secret)),
         Mount::Text { target, text } => in_memory(target, text.as_bytes(), None),
         Mount::Cover {
@@ -76,6 +80,7 @@ pub(super) fn prepare(mounts: &[Mount]) -> Result<Vec<Volume<'_>>, String> {
 /// of.
 pub(super) fn attach(volumes: Vec<Volume<'_>>, tree: &mut Tree) -> Result<Vec<Owned>, String> {
     let mut owned = Vec::new();
+    let mut unprotected = Vec::new();
     for volume in volumes {
         if matches!(volume.access, Access::WriteAsHidden) {
             inherit_mode(&volume, tree)?;
@@ -85,7 +90,7 @@ pub(super) fn attach(volumes: Vec<Volume<'_>>, tree: &mut Tree) -> Result<Vec<Ow
             read_only::disable_privileges(&volume.mount)?;
         }
         match volume.access {
-            Access::Write | Access::WriteAsHidden => {}
+            Access::Write | Access::WriteAsHidden | Access::ReadLater => {}
             Access::WriteWithoutLinks => read_only::disable_links(&volume.mount)?,
             Access::Read => read_only::protect(&volume.mount)?,
             Access::ReadAll => read_only::protect_all(&volume.mount)?,
@@ -94,7 +99,11 @@ pub(super) fn attach(volumes: Vec<Volume<'_>>, tree: &mut Tree) -> Result<Vec<Ow
             tree.extend_to(&volume.mount)?;
         }
         owned.extend(volume.owned);
+        if matches!(volume.access, Access::ReadLater) {
+            unprotected.push(volume.mount);
+        }
     }
+    unprotected.iter().try_for_each(read_only::protect)?;
     Ok(owned)
 }
 
@@ -161,7 +170,7 @@ fn bind(bind: &Bind) -> Result<Volume<'_>, String> {
     })
 }
 
-fn tmpfs(directory: &Tmpfs) -> Result<Volume<'_>, String> {
+fn tmpfs_at<'a>(target: &'a Path, directory: &Tmpfs) -> Result<Volume<'a>, String> {
     let mode = format!("{:o}", directory.mode);
     let size = directory.bytes.to_string();
     let owner = directory.owner.to_string();
@@ -175,7 +184,7 @@ fn tmpfs(directory: &Tmpfs) -> Result<Volume<'_>, String> {
     attributes.set(MountAttrFlags::MOUNT_ATTR_NOEXEC, directory.refuses_exec);
     Ok(Volume {
         mount: filesystem("tmpfs", &options, attributes)?,
-        target: &directory.target,
+        target,
         access: match directory.inherits_mode {
             true => Access::WriteAsHidden,
             false => Access::Write,
@@ -184,6 +193,55 @@ fn tmpfs(directory: &Tmpfs) -> Result<Volume<'_>, String> {
         is_own: true,
         is_unshifted: false,
     })
+}
+
+fn directory(directory: &Directory) -> Result<Volume<'_>, String> {
+    let written = if directory.is_writable { 0o222 } else { 0o200 };
+    let mut volume = tmpfs_at(
+        &directory.target,
+        &Tmpfs {
+            mode: 0o555 | written,
+            owner: directory.owner,
+            ..Tmpfs::default()
+        },
+    )?;
+    let memory = &volume.mount;
+    let (user, group) = (
+        Uid::from_raw(directory.owner),
+        Gid::from_raw(directory.owner),
+    );
+    for (path, entry) in &directory.entries {
+        let what = format!("create {}", directory.target.join(path).display());
+        let mode = match entry {
+            Entry::Link(target) => symlinkat(target, memory, path)
+                .map(|()| None)
+                .cannot(&what)?,
+            Entry::Directory => {
+                mkdirat(memory, path, Mode::empty()).cannot(&what)?;
+                Some(0o555)
+            }
+            Entry::File(bytes) | Entry::Program(bytes) => {
+                let flags = OFlags::CREATE | OFlags::EXCL | OFlags::WRONLY | OFlags::CLOEXEC;
+                let file = openat(memory, path, flags, Mode::empty()).cannot(&what)?;
+                File::from(file).write_all(bytes).cannot(&what)?;
+                Some(if matches!(entry, Entry::Program(_)) {
+                    0o555
+                } else {
+                    0o444
+                })
+            }
+        };
+        if let Some(mode) = mode {
+            let mode = Mode::from_raw_mode(mode | written);
+            chmodat(memory, path, mode, AtFlags::empty()).cannot(&what)?;
+        }
+        let flags = AtFlags::SYMLINK_NOFOLLOW;
+        chownat(memory, path, Some(user), Some(group), flags).cannot(&what)?;
+    }
+    if !directory.is_writable {
+        volume.access = Access::ReadLater;
+    }
+    Ok(volume)
 }
 
 /// Creates a file that exists only in memory. Everyone can read it, unless it is a `secret`.

@@ -164,6 +164,9 @@ fn apply(flags: &CommandFlags, words: &[String], job: &mut Value) {
 
 /// Adds an entry to the job's variables, in place of any with the same name.
 pub fn set_variable(job: &mut Value, entry: Value) {
+    if let Some(Value::Array(sealed)) = job.pointer_mut("/sealed/variables") {
+        sealed.retain(|name| *name != entry["name"]);
+    }
     let own = job["environmentVariables"].as_array();
     let mut variables = own.cloned().unwrap_or_default();
     variables.retain(|variable| variable["name"] != entry["name"]);

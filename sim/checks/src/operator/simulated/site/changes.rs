@@ -5,7 +5,7 @@ use super::view::{id_of, owner_of, owner_of_key};
 use super::watched::Decision;
 use super::{Context, SiteOperator};
 use crate::operator::model::{
-    AppSpec, CopyRow, CopyState, Expectation, JOB_VOLUMES, Order, Owner, SiteFile, SiteOrder,
+    AppSpec, CopyRow, CopyState, Expectation, JOB_VOLUMES, Order, Owner, STEP, SiteFile, SiteOrder,
     Usage, Verdict, Work,
 };
 use std::collections::BTreeSet;
@@ -137,6 +137,7 @@ impl SiteOperator {
             }
             (_, Some(problem)) => return Err((RULES, format!("a file is accepted: {problem}"))),
             _ if expected.may_be_invalid => return Ok(()),
+            (Some(Err(error)), None) if is_refused_for_its_order(file, error) => return Ok(()),
             (preview, None) => return Err((REFUSALS, format!("a valid file gets {preview:?}"))),
         };
         let data = &preview.data;
@@ -179,6 +180,7 @@ impl SiteOperator {
                 Ok(())
             }
             Err(Error::Locked(_)) if !force && !decision.before.deployments.is_empty() => Ok(()),
+            Err(error) if is_refused_for_its_order(file, error) => Ok(()),
             Err(error) => Err((REFUSALS, format!("a valid file gets {error:?}"))),
         }
     }
@@ -434,4 +436,15 @@ impl SiteOperator {
         }
         Ok(())
     }
+}
+
+/// Whether `error` is one of the two refusals that the manual adds for a file with a step and
+/// dependencies. The scenario `operator/steps.yaml` and the experiments check when they apply.
+fn is_refused_for_its_order(file: &SiteFile, error: &Error) -> bool {
+    let reasons = [
+        "outcome of its last run is unknown",
+        "its dependencies deploy that app later",
+    ];
+    let message = format!("{error:?}");
+    file.apps.contains_key(STEP) && reasons.iter().any(|reason| message.contains(reason))
 }

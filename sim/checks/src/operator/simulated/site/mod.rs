@@ -78,6 +78,8 @@ pub(crate) struct Settings {
     every: Duration,
     /// How frequent the operations about hosts are. With 3, they are as frequent as the others.
     host_weight: u64,
+    /// Whether the group has a step and dependencies.
+    steps: bool,
 }
 
 impl Default for Settings {
@@ -85,6 +87,7 @@ impl Default for Settings {
         Settings {
             every: Duration::from_secs(1),
             host_weight: 1,
+            steps: false,
         }
     }
 }
@@ -356,7 +359,8 @@ impl Users for SiteOperator {
             defaults: crate::draw_defaults(&rng),
             aim_rate: [0, 2, 4, 8][rng.below(4) as usize],
             is_patient: rng.chance(1, 2),
-            operator: Operator::of_site(rng.fork("orders"), settings.host_weight),
+            operator: Operator::of_site(rng.fork("orders"), settings.host_weight)
+                .with_step(settings.steps),
             rng,
             stage: Stage::Random,
             wakes: BTreeMap::new(),

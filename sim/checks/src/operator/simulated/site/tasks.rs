@@ -7,7 +7,7 @@ use super::tracked::{Harm, STOP_LAG, Tracked, Trouble};
 use super::view::{has_health_check, key_of, owner_of, owner_of_key, short_name, spec_of};
 use super::watched::Call;
 use super::{Context, SiteOperator, services};
-use crate::operator::model::{AppSpec, Owner, SiteView, Usage, Verdict};
+use crate::operator::model::{AppSpec, Owner, STEP, SiteView, Usage, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -326,8 +326,13 @@ impl SiteOperator {
                 running.healthy_at = Duration::MAX;
             }
             let slowest = Duration::from_millis(if self.rng.chance(1, 2) { 1_200 } else { 0 });
+            let exit = if crashes {
+                Some((now + Duration::from_millis(300), 1))
+            } else {
+                (short_name(&app) == STEP).then(|| (now + Duration::from_secs(1), 0))
+            };
             let program = Program {
-                exit: crashes.then(|| (now + Duration::from_millis(300), 1)),
+                exit,
                 healthy: Duration::ZERO..Duration::MAX,
                 stops_after: self.rng.between(Duration::ZERO, slowest),
                 watch: Watch::default(),

@@ -1,15 +1,15 @@
 //! Converts between the model of the site and the scheduler's definitions and views.
 
 use crate::operator::model::{
-    AppSpec, BACKUPS_KEPT, CopyRow, CopyState, MountSpec, OWN_PATH, Owner, SITE, SiteFile,
+    AppSpec, BACKUPS_KEPT, CopyRow, CopyState, MountSpec, OWN_PATH, Owner, SITE, STEP, SiteFile,
     SiteTask, SiteView, Storage, Usage, VolumeSpec,
 };
 use std::time::Duration;
 use tepui_core::resources::Scalar;
 use tepui_services::{
-    App, BackupPolicy, GroupUpdate, GroupVolume, HealthCheck, Listener, NamedVolumeView, PathId,
-    Publication, Retention, Services, Site, TargetPort, Tls, UnreachableStrategy, UpgradeStrategy,
-    VolumeBackup, VolumeState, VolumeView,
+    App, Awaited, BackupPolicy, GroupUpdate, GroupVolume, HealthCheck, Listener, NamedVolumeView,
+    PathId, Publication, Restart, Retention, Services, Site, TargetPort, Tls, UnreachableStrategy,
+    UpgradeStrategy, VolumeBackup, VolumeState, VolumeView,
 };
 use tepui_workload::{
     Constraint, Container, ContainerKind, Mount, PersistentVolume, Volume, VolumeSource,
@@ -111,6 +111,11 @@ fn definition(name: &str, spec: &AppSpec) -> App {
     if spec.storage == Storage::Own {
         app.backup = Some(backup_policy(false));
     }
+    if name == STEP {
+        (app.instances, app.lifecycle.restart) = (1, Restart::Step);
+        app.unreachable = UnreachableStrategy::Disabled;
+        app.cmd = Some(if spec.is_broken { CRASHES } else { "sleep 1" }.into());
+    }
     // A conversion keeps the strategy.
     if name.starts_with("ledger") {
         app.upgrade = UpgradeStrategy::RESIDENT;
@@ -149,7 +154,19 @@ pub(super) fn group_of(file: &SiteFile) -> GroupUpdate {
             app: (spec.backup_app.clone()).map(|app| id_of(&Owner::App(app))),
         }),
     };
-    let apps = file.apps.iter().map(|(name, spec)| definition(name, spec));
+    let apps = file.apps.iter().map(|(name, spec)| {
+        let mut app = definition(name, spec);
+        let awaited = match &**name {
+            STEP if spec.build % 2 == 0 => Some(("db", Awaited::Started)),
+            STEP => Some(("db", Awaited::Healthy)),
+            "web" => Some((STEP, Awaited::Completed)),
+            _ => None,
+        };
+        let awaited = awaited.filter(|(other, _)| file.apps.contains_key(*other));
+        let awaited = awaited.map(|(other, state)| (id_of(&Owner::App(other.into())), state));
+        app.lifecycle.depends_on.extend(awaited);
+        app
+    });
     GroupUpdate {
         id: site_id(),
         apps: Some(apps.collect()),
@@ -181,7 +198,7 @@ pub(super) fn spec_of(app: &App) -> AppSpec {
     AppSpec {
         build: app.env["BUILD"].parse().expect("the operator has set it"),
         is_broken: app.cmd.as_deref() == Some(CRASHES),
-        instances: app.instances,
+        instances: if app.is_step() { 0 } else { app.instances },
         is_routed: !app.routing.published.is_empty(),
         only_on: app.constraints.first().and_then(|one| one.value.clone()),
         storage,

@@ -1,0 +1,263 @@
+//! Turns the model of a project into a group. It continues after a refusal, to report all of them.
+
+mod builds;
+mod environment;
+mod extension;
+mod health;
+mod keys;
+mod mounts;
+mod names;
+mod order;
+mod ports;
+mod resources;
+mod settings;
+mod storage;
+
+pub(crate) use names::label;
+
+use crate::files::Scope;
+use crate::load::{Model, Usage};
+use crate::node::Node;
+use crate::options::Options;
+use crate::project::{Deployed, Project, Service};
+use crate::remark::Remark;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+const SERVICES_MAX: usize = 500;
+
+/// One service on its way to an app.
+struct Draft {
+    node: Node,
+    /// The last part of the app's id.
+    id: String,
+    facts: Service,
+    app: Value,
+    /// The places of the app's keys, with advice for a scheduler's error there.
+    origins: BTreeMap<String, Remark>,
+}
+
+impl Draft {
+    /// Sets a key of the app from the value `origin`.
+    fn set(&mut self, key: &str, value: Value, origin: &Node) {
+        self.app[key] = value;
+        self.origins.insert(format!("/{key}"), origin.remark(""));
+    }
+
+    /// Appends to a list of the app. Returns the item's path.
+    fn push(&mut self, key: &str, item: Value, origin: &Node) -> String {
+        if !self.app[key].is_array() {
+            self.set(key, json!([]), origin);
+        }
+        let list = self.app[key]
+            .as_array_mut()
+            .expect("it was just made a list");
+        let path = format!("/{key}({})", list.len());
+        list.push(item);
+        self.origins.insert(path.clone(), origin.remark(""));
+        path
+    }
+
+    fn is_step(&self) -> bool {
+        self.app["step"] == true
+    }
+
+    /// A native key under `x-tepui`.
+    fn native(&self, key: &str) -> Option<&Node> {
+        self.node.get("x-tepui")?.get(key)
+    }
+}
+
+/// What the parts of the translation read, and what they report.
+struct Context<'a> {
+    model: &'a Model,
+    scope: &'a Scope<'a>,
+    options: &'a Options,
+    deployed: &'a Deployed,
+    usage: Usage,
+    files: Vec<String>,
+    notes: Vec<Remark>,
+    refusals: Vec<Remark>,
+}
+
+impl Context<'_> {
+    fn check<T>(&mut self, result: Result<T, Remark>) -> Option<T> {
+        result.map_err(|refusal| self.refusals.push(refusal)).ok()
+    }
+
+    fn note(&mut self, node: &Node, text: impl std::fmt::Display) {
+        self.notes.push(node.remark(text));
+    }
+
+    /// Refuses something that a flag would decide. A prediction continues without it.
+    fn ask(&mut self, question: Remark) {
+        if self.options.is_prediction {
+            self.notes.push(Remark {
+                text: format!("left out of the prediction: {}", question.text),
+                ..question
+            });
+        } else {
+            self.refusals.push(question);
+        }
+    }
+
+    /// The place of refusals that concern the whole project.
+    fn whole(&self) -> &Node {
+        self.model.root.get("services").unwrap_or(&self.model.root)
+    }
+
+    /// The definition under which a service runs now.
+    fn running(&self, draft: &Draft) -> Option<&Value> {
+        self.deployed
+            .apps
+            .get(&format!("{}/{}", self.model.id, draft.id))
+    }
+}
+
+pub(crate) fn translate(
+    model: &Model,
+    scope: &Scope<'_>,
+    options: &Options,
+    deployed: &Deployed,
+) -> Project {
+    let cx = &mut Context {
+        model,
+        scope,
+        options,
+        deployed,
+        usage: model.usage.clone(),
+        files: model.files.clone(),
+        notes: model.notes.clone(),
+        refusals: Vec::new(),
+    };
+    let checked = keys::of_project(cx);
+    cx.check(checked);
+    let drafted = drafts(cx);
+    let mut drafts = cx.check(drafted).unwrap_or_default();
+    order::add_pre_start(&mut drafts, cx);
+    for draft in &mut drafts {
+        for part in [
+            keys::of_service,
+            settings::apply,
+            resources::apply,
+            environment::apply,
+        ] {
+            let applied = part(draft, cx);
+            cx.check(applied);
+        }
+    }
+    order::apply(&mut drafts, cx);
+    names::apply(&mut drafts, cx);
+    let builds = builds::apply(&mut drafts, cx);
+    let volumes = storage::apply(&mut drafts, cx);
+    ports::apply(&mut drafts, cx);
+    environment::record_variables(&mut drafts, cx);
+    for draft in &mut drafts {
+        for part in [health::apply, extension::apply] {
+            let applied = part(draft, cx);
+            cx.check(applied);
+        }
+    }
+    check_identity(&drafts, cx);
+    let mut origins = BTreeMap::from([(String::new(), cx.whole().remark(""))]);
+    origins.extend(
+        model
+            .root
+            .get("volumes")
+            .map(|node| ("/volumes".into(), node.remark(""))),
+    );
+    for (index, draft) in drafts.iter().enumerate() {
+        let own = draft.origins.iter();
+        origins.extend(own.map(|(path, place)| (format!("/apps({index}){path}"), place.clone())));
+    }
+    let (apps, services): (Vec<Value>, _) = drafts
+        .into_iter()
+        .map(|draft| (draft.app, draft.facts))
+        .unzip();
+    let mut group = json!({ "id": model.id, "apps": apps, "volumes": volumes });
+    let extended = extension::apply_to_group(&mut group, &model.root);
+    cx.check(extended);
+    Project {
+        group,
+        has_own_name: model.has_own_name,
+        files: std::mem::take(&mut cx.files),
+        services,
+        builds,
+        notes: in_order(std::mem::take(&mut cx.notes)),
+        refusals: in_order(std::mem::take(&mut cx.refusals)),
+        origins,
+    }
+}
+
+/// Sorts remarks by their places. A key that services share by an anchor is named once.
+fn in_order(mut remarks: Vec<Remark>) -> Vec<Remark> {
+    remarks.sort_by(|a, b| (&a.file, a.line, &a.text).cmp(&(&b.file, b.line, &b.text)));
+    remarks.dedup_by(|a, b| (&a.file, a.line, &a.text) == (&b.file, b.line, &b.text));
+    remarks
+}
+
+/// The services of the active profiles.
+fn drafts(cx: &mut Context<'_>) -> Result<Vec<Draft>, Remark> {
+    let model = cx.model;
+    let services = model.root.entries_of("services")?;
+    if services.len() > SERVICES_MAX {
+        return Err(cx
+            .whole()
+            .remark(format!("must have at most {SERVICES_MAX} entries")));
+    }
+    let mut drafts = Vec::new();
+    for (name, node) in services {
+        let profiles = node.items_of("profiles")?;
+        let mut is_active = profiles.is_empty() || model.profiles.contains("*");
+        for profile in profiles {
+            is_active |= model.profiles.contains(profile.text()?);
+        }
+        if is_active {
+            drafts.push(draft(name, node.clone()));
+        } else {
+            cx.note(
+                node,
+                format!(
+                    "is left out. To run it, add `--profile {}`",
+                    profiles[0].text()?
+                ),
+            );
+        }
+    }
+    if drafts.is_empty() {
+        return Err(cx
+            .whole()
+            .remark("has no service to run. To remove a project, use `tepui destroy --group`"));
+    }
+    Ok(drafts)
+}
+
+fn draft(name: &str, node: Node) -> Draft {
+    let id = names::app_name(name);
+    Draft {
+        app: json!({ "id": id, "networks": [{ "mode": "container" }] }),
+        origins: BTreeMap::from([(String::new(), node.remark(""))]),
+        facts: Service {
+            name: name.into(),
+            ..Service::default()
+        },
+        id,
+        node,
+    }
+}
+
+/// Refuses to replace a group that seems to be another project with the same name.
+fn check_identity(drafts: &[Draft], cx: &mut Context<'_>) {
+    let is_known = |draft: &Draft| cx.running(draft).is_some();
+    let Some(other) = cx.deployed.apps.keys().next() else {
+        return;
+    };
+    if !cx.options.may_replace && !drafts.is_empty() && !drafts.iter().any(is_known) {
+        let refusal = cx.whole().remark(format!(
+            "the group {} runs other apps, such as {other}, and none of these services. Choose \
+             another name with `--project NAME`, or remove those apps with `--replace`",
+            cx.model.id
+        ));
+        cx.refusals.push(refusal);
+    }
+}

@@ -1,0 +1,197 @@
+//! The names of services, and their networks.
+
+use super::keys::ignore;
+use super::{Context, Draft};
+use crate::node::Node;
+use crate::remark::{Remark, excerpt};
+use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// `text` as one part of an id: lower-case letters and digits, with hyphens between them.
+pub(crate) fn label(text: &str) -> String {
+    let lower = text.to_ascii_lowercase();
+    let words = lower
+        .split(|c: char| !c.is_ascii_alphanumeric())
+        .filter(|word| !word.is_empty());
+    Vec::from_iter(words).join("-")
+}
+
+pub(super) fn app_name(service: &str) -> String {
+    match label(service) {
+        // These words are part of the API's paths.
+        name if matches!(&*name, "restart" | "tasks" | "versions") => format!("{name}-service"),
+        name => name,
+    }
+}
+
+pub(super) fn apply(drafts: &mut [Draft], cx: &mut Context<'_>) {
+    // For each name on the network, the index of the service that has it.
+    let mut owners: BTreeMap<String, usize> = BTreeMap::new();
+    for (index, draft) in drafts.iter().enumerate() {
+        if let Some(other) = owners.insert(draft.id.clone(), index) {
+            let other = &drafts[other].facts.name;
+            cx.refusals.push(draft.node.remark(format!(
+                "would be the same app as {other}: rename one of them"
+            )));
+        }
+    }
+    let mut wanted = Vec::from_iter(
+        drafts
+            .iter()
+            .enumerate()
+            .map(|(index, draft)| (index, draft.facts.name.clone(), draft.node.clone())),
+    );
+    let mut memberships = BTreeSet::new();
+    for index in 0..drafts.len() {
+        let found = aliases(index, drafts, &mut wanted);
+        cx.check(found);
+        let joined = networks(&drafts[index], cx);
+        memberships.extend(cx.check(joined));
+    }
+    for (index, name, node) in wanted {
+        let name = name.to_ascii_lowercase();
+        match owners.get(&name) {
+            Some(owner) if *owner == index => {}
+            Some(owner) => cx.note(
+                &node,
+                format!(
+                    "the name {} leads only to {}",
+                    excerpt(&name),
+                    drafts[*owner].facts.name
+                ),
+            ),
+            None if name == "localhost" || drafts[index].native("networks").is_some() => {}
+            None => {
+                drafts[index].push("aliases", json!(name), &node);
+                owners.insert(name, index);
+            }
+        }
+    }
+    if memberships.len() > 1
+        && let Some(node) = cx.model.root.get("networks")
+    {
+        cx.note(
+            node,
+            "are merged: all services of the project can reach each other",
+        );
+    }
+}
+
+/// Adds the further names that a service gives to itself or to others.
+fn aliases(
+    index: usize,
+    drafts: &[Draft],
+    wanted: &mut Vec<(usize, String, Node)>,
+) -> Result<(), Remark> {
+    let service = &drafts[index].node;
+    let mut own = Vec::from_iter(
+        ["container_name", "hostname"]
+            .iter()
+            .filter_map(|key| service.get(key)),
+    );
+    for (_, network) in service.entries_of("networks")? {
+        own.extend(network.items_of("aliases")?);
+    }
+    for node in own.into_iter().filter(|node| !node.is_unset()) {
+        wanted.push((index, node.text()?.into(), node.clone()));
+    }
+    for link in service.items_of("links")? {
+        if let Some((name, alias)) = link.text()?.split_once(':')
+            && let Some(other) = drafts.iter().position(|other| other.facts.name == name)
+        {
+            wanted.push((other, alias.into(), link.clone()));
+        }
+    }
+    Ok(())
+}
+
+/// Checks a service's networks, and returns their names.
+fn networks(draft: &Draft, cx: &mut Context<'_>) -> Result<Vec<String>, Remark> {
+    if let Some(mode) = draft.node.get("network_mode") {
+        match mode.text()? {
+            "" | "bridge" | "default" => {
+                ignore(mode, "the service joins the project's network", cx);
+            }
+            _ if draft.native("networks").is_some() => {}
+            "host" => {
+                return Err(mode.remark(
+                    "would take the service out of the project's network, onto whichever host runs \
+                     it. Use ports, or confirm with `x-tepui: {networks: [{mode: host}]}`",
+                ));
+            }
+            "none" => {
+                return Err(mode.remark(
+                    "is not supported, and ignoring it would connect the service. \
+                                 Remove it",
+                ));
+            }
+            _ => {
+                return Err(mode.remark(
+                    "is not supported, because services move between hosts. Use the \
+                                 other service's name, or a pod",
+                ));
+            }
+        }
+    }
+    let mut names = Vec::new();
+    for (name, joined) in draft.node.entries_of("networks")? {
+        for (key, node) in joined.settings()? {
+            match key {
+                "aliases" => {}
+                "ipv4_address" | "ipv6_address" | "link_local_ips" => {
+                    cx.refusals.push(node.remark(
+                        "cannot be fixed, because services move between hosts. Use the \
+                             service's name",
+                    ));
+                }
+                _ => ignore(node, "the project has one network", cx),
+            }
+        }
+        names.push(name.to_owned());
+    }
+    if names.is_empty() {
+        names.push("default".into());
+    }
+    for name in &names {
+        let Some(network) = cx.model.root.get("networks").and_then(|all| all.get(name)) else {
+            continue;
+        };
+        network.only_keys(&[
+            "name",
+            "driver",
+            "driver_opts",
+            "attachable",
+            "enable_ipv4",
+            "enable_ipv6",
+            "external",
+            "ipam",
+            "internal",
+            "labels",
+        ])?;
+        for (key, node) in network
+            .settings()?
+            .into_iter()
+            .filter(|(_, node)| !node.is_unset())
+        {
+            match key {
+                "internal" => cx.refusals.push(node.remark(
+                    "is not enforced, so its services could reach the internet. \
+                                 Remove it to accept that",
+                )),
+                "external" => cx.note(
+                    node,
+                    "is ignored: only this project's services are connected. For a proxy, use \
+                     --domain, and for another project, allowFrom in x-tepui",
+                ),
+                "ipam" | "driver_opts" | "enable_ipv6" => {
+                    ignore(node, "the project is on the cluster network", cx);
+                }
+                "driver" if !matches!(node.text()?, "bridge" | "overlay") => {
+                    ignore(node, "the project is on the cluster network", cx);
+                }
+                _ => {}
+            }
+        }
+    }
+    Ok(names)
+}

@@ -1,0 +1,202 @@
+//! Decides which steps a change runs, and which apps it takes over from the deployments that it
+//! supersedes.
+
+use super::Services;
+use crate::api::{AppChange, Change, Error, GroupUpdate, StepOutcome};
+use crate::catalog::{Proposal, Renewal};
+use crate::definition::{Definition, PathId};
+use crate::service::Service;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+impl Services {
+    /// The apps that the deployment of `change` needs besides the differences in `proposal`.
+    pub(super) fn renewals(
+        &self,
+        change: &Change,
+        proposal: &Proposal,
+    ) -> Result<BTreeMap<PathId, Renewal>, Error> {
+        let mut renewals = BTreeMap::new();
+        if self.deployments.undone_by(change).is_some() {
+            return Ok(renewals);
+        }
+        let steps = self.steps_to_run(change, proposal);
+        let missing = self.missing_dependencies(change, &steps, proposal);
+        renewals.extend(
+            missing
+                .iter()
+                .map(|id| (id.clone(), Renewal { run_order: None })),
+        );
+        let mut superseded = BTreeSet::new();
+        for id in proposal
+            .apps
+            .iter()
+            .map(|app| &app.id)
+            .chain(&steps)
+            .chain(&missing)
+        {
+            let Some(plan) = self.deployments.plan_locking(id) else {
+                continue;
+            };
+            if !superseded.insert(&plan.id) {
+                continue;
+            }
+            for unfinished in self.deployments.unfinished_beside(id) {
+                let id = &unfinished.app.id;
+                let is_step = self.definition_after(id, proposal).is_some_and(runs);
+                // A return to an earlier version ends the order, as a rollback does.
+                let is_open = is_step && !is_revert(change, id);
+                let run_order = unfinished.run_order.filter(|_| is_open);
+                renewals.insert(id.clone(), Renewal { run_order });
+            }
+        }
+        for id in steps {
+            let outcome = self.services.get(&id).and_then(Service::step_outcome);
+            if outcome == Some(StepOutcome::Unknown) && !matches!(change, Change::Restart(_)) {
+                let scale = match self.catalog.app(&id).is_some_and(|stored| runs(stored)) {
+                    true => String::new(),
+                    false => format!("`tepui scale {id} 1` and "),
+                };
+                let message = format!(
+                    "This would run the step {id} again, but the outcome of its last run is \
+                     unknown. Check what it has done, and then run {scale}`tepui restart {id}`."
+                );
+                return Err(Error::invalid("/", message));
+            }
+            let run_order = Some(proposal.version);
+            renewals.insert(id, Renewal { run_order });
+        }
+        Ok(renewals)
+    }
+
+    fn definition_after<'a>(
+        &'a self,
+        id: &PathId,
+        proposal: &'a Proposal,
+    ) -> Option<&'a Definition> {
+        match proposal.apps.binary_search_by(|app| app.id.cmp(id)) {
+            Ok(index) => proposal.apps[index].after.as_deref(),
+            Err(_) => self.catalog.app(id).map(|stored| &**stored),
+        }
+    }
+
+    /// A step runs if the request changes it or an app that awaits it, restarts it, or submits it
+    /// again after it has failed.
+    fn steps_to_run(&self, change: &Change, proposal: &Proposal) -> BTreeSet<PathId> {
+        let mut steps = BTreeSet::new();
+        if let Change::Restart(id) = change {
+            steps.insert(id.clone());
+        }
+        for id in submitted(change) {
+            let Some(after) = self.definition_after(id, proposal) else {
+                continue;
+            };
+            if after.last_config_change_at == proposal.version && after.app.instances > 0 {
+                steps.extend(after.app.awaited_steps().cloned());
+                if after.app.is_step() {
+                    steps.insert(id.clone());
+                }
+            } else if after.app.is_step() && self.needs_another_run(id) {
+                steps.insert(id.clone());
+            }
+        }
+        steps.retain(|id| self.definition_after(id, proposal).is_some_and(runs));
+        steps
+    }
+
+    /// The unchanged apps that are down, and that a new version or one of `steps` awaits. The
+    /// deployment includes them, so that it waits for them.
+    fn missing_dependencies(
+        &self,
+        change: &Change,
+        steps: &BTreeSet<PathId>,
+        proposal: &Proposal,
+    ) -> BTreeSet<PathId> {
+        let submitted = submitted(change)
+            .into_iter()
+            .filter_map(|id| self.definition_after(id, proposal));
+        let changed = submitted.filter(|after| {
+            after.last_config_change_at == proposal.version && after.app.instances > 0
+        });
+        let steps = steps
+            .iter()
+            .filter_map(|id| self.definition_after(id, proposal));
+        let mut missing = BTreeSet::new();
+        for (id, state) in changed
+            .chain(steps)
+            .flat_map(|after| &after.app.lifecycle.depends_on)
+        {
+            let is_changed = proposal.apps.binary_search_by(|app| app.id.cmp(id)).is_ok();
+            if !is_changed
+                && self
+                    .services
+                    .get(id)
+                    .is_some_and(|service| service.lacks(*state))
+            {
+                missing.insert(id.clone());
+            }
+        }
+        missing
+    }
+
+    fn needs_another_run(&self, id: &PathId) -> bool {
+        let run = self.services.get(id).and_then(Service::step_run);
+        self.deployments.plan_locking(id).is_none()
+            && run.is_none_or(|run| run.outcome == Some(StepOutcome::Failed))
+    }
+}
+
+fn runs(definition: &Definition) -> bool {
+    definition.app.is_step() && definition.app.instances > 0
+}
+
+fn is_revert(change: &Change, app: &PathId) -> bool {
+    match change {
+        Change::RevertGroup(group, _) => group.contains(app),
+        Change::Apps { apps, .. } => {
+            (apps.iter()).any(|(id, change)| id == app && matches!(change, AppChange::Revert(_)))
+        }
+        _ => false,
+    }
+}
+
+/// The apps whose whole definitions are in the request.
+fn submitted(change: &Change) -> Vec<&PathId> {
+    let mut ids = Vec::new();
+    let mut groups: Vec<&GroupUpdate> = Vec::new();
+    match change {
+        Change::Apps { apps, .. } => {
+            let whole = apps
+                .iter()
+                .filter(|(_, change)| matches!(change, AppChange::Replace(_)));
+            ids.extend(whole.map(|(id, _)| id));
+        }
+        Change::Group { group, .. } => groups.push(group),
+        _ => {}
+    }
+    while let Some(group) = groups.pop() {
+        let members = group.apps.iter().chain(&group.pods).flatten();
+        ids.extend(members.map(|app| &app.id));
+        groups.extend(group.groups.iter().flatten());
+    }
+    ids
+}
+
+/// Warns that a return to an earlier version leaves the work of its steps in place.
+pub(super) fn hints(change: &Change, proposal: &Proposal) -> Vec<String> {
+    let is_rollback = matches!(change, Change::Rollback(_) | Change::AutoRevert(_));
+    let mut steps = BTreeSet::new();
+    for app in &proposal.apps {
+        if is_rollback || is_revert(change, &app.id) {
+            steps.extend(
+                app.before
+                    .iter()
+                    .flat_map(|before| before.app.awaited_steps()),
+            );
+        }
+    }
+    let hint = |id| format!("{id}: a rollback runs no step, and does not undo a migration.");
+    steps.into_iter().take(10).map(hint).collect()
+}

@@ -1,0 +1,219 @@
+//! Apps whose tasks may exit for good: steps, and apps that restart only after a failure.
+
+use super::tasks::{Class, Condition};
+use super::{Context, Service};
+use crate::api::{KillCause, StepOutcome, StepRun, Task};
+use crate::definition::{Awaited, Definition, Restart, Version};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+use tepui_core::ids::TaskId;
+use tepui_core::model::TaskState;
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Completion {
+    run: Option<StepRun>,
+    /// With [`Restart::OnFailure`]: how many up-to-date tasks have exited with 0.
+    exits: u32,
+}
+
+/// Where a step stands in its current deployment.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    NotOrdered,
+    /// It must be launched, once the task of an earlier order has ended.
+    Due,
+    Running,
+    Ended(StepOutcome),
+}
+
+impl Service {
+    pub fn step_run(&self) -> Option<&StepRun> {
+        self.completion.run.as_ref()
+    }
+
+    pub fn step_outcome(&self) -> Option<StepOutcome> {
+        self.step_run()?.outcome
+    }
+
+    pub(super) fn is_step(&self) -> bool {
+        self.active.as_ref().is_some_and(|one| one.app.is_step())
+    }
+
+    fn stage(&self) -> Stage {
+        // Only a deployment runs a step, so a cancelled order lapses.
+        let (Some(active), Some(_)) = (&self.active, self.action) else {
+            return Stage::NotOrdered;
+        };
+        let Some(order) = active.run_order else {
+            return Stage::NotOrdered;
+        };
+        let is_restarted_by_user = active.restarted_at == order;
+        match self.step_run() {
+            Some(run) if run.order == order => run.outcome.map_or(Stage::Running, Stage::Ended),
+            // The earlier run was lost after this order had been accepted.
+            Some(run) if run.outcome == Some(StepOutcome::Unknown) && !is_restarted_by_user => {
+                Stage::Ended(StepOutcome::Unknown)
+            }
+            _ => Stage::Due,
+        }
+    }
+
+    /// Whether the deployment has ordered this step to run, and has not launched it yet.
+    pub fn is_step_due(&self) -> bool {
+        self.stage() == Stage::Due
+    }
+
+    /// How many of the defined instances need no task.
+    pub fn completed(&self) -> u32 {
+        let Some(active) = &self.active else { return 0 };
+        let instances = active.app.instances;
+        match active.app.lifecycle.restart {
+            Restart::Always => 0,
+            Restart::OnFailure => self.completion.exits.min(instances),
+            Restart::Step if self.is_step_due() || !self.tasks.all().is_empty() => 0,
+            Restart::Step => instances,
+        }
+    }
+
+    /// Like [`Self::converge`], for a step. Returns whether the deployment may continue.
+    pub(super) fn converge_step(&mut self, cx: &mut Context<'_>) -> bool {
+        // Never stop a step in the middle of its work. Only tasks from before the app became a
+        // step would not end on their own.
+        let endless = self
+            .tasks
+            .all()
+            .values()
+            .filter(|task| !task.definition.app.is_step());
+        let endless: Vec<TaskId> = endless.map(|task| task.id.clone()).collect();
+        for task_id in endless.iter().take(*cx.budget) {
+            self.kill(task_id, KillCause::Replaced, cx);
+        }
+        let stage = self.stage();
+        let may_launch = stage == Stage::Due && self.tasks.all().is_empty() && !self.is_paused();
+        self.missing = if may_launch { 1 } else { 0 };
+        matches!(
+            stage,
+            Stage::NotOrdered | Stage::Ended(StepOutcome::Succeeded)
+        )
+    }
+
+    /// Stores the launch of a step's task.
+    pub(super) fn record_run(&mut self, task: &Task, cx: &mut Context<'_>) {
+        let Some(order) = task.definition.run_order else {
+            return;
+        };
+        assert!(self.tasks.all().is_empty(), "a step has at most one task");
+        self.completion.run = Some(StepRun {
+            order,
+            task_id: task.id.clone(),
+            outcome: None,
+        });
+        self.store(cx);
+    }
+
+    /// Records what the end of `task`, which has its final state, means for later launches.
+    pub(super) fn record_completion(&mut self, task: &Task, cx: &mut Context<'_>) {
+        let has_succeeded = task.reported == TaskState::Finished && task.kill.is_none();
+        if let Some(run) = &mut self.completion.run
+            && run.task_id == task.id
+        {
+            run.outcome = Some(match task.reported {
+                _ if has_succeeded => StepOutcome::Succeeded,
+                // A program that is told to stop may exit with 0 before it has done its work.
+                TaskState::Finished | TaskState::Failed | TaskState::Error | TaskState::Killed => {
+                    StepOutcome::Failed
+                }
+                _ => StepOutcome::Unknown,
+            });
+            if task.reported == TaskState::Dropped && task.started_at.is_none() {
+                // The program has never started, so the order is still open.
+                self.completion.run = None;
+            }
+        } else if has_succeeded && !task.is_outdated && may_complete(task) {
+            self.completion.exits = self.completion.exits.saturating_add(1);
+        } else {
+            return;
+        }
+        if has_succeeded {
+            let config: Version = task.definition.last_config_change_at;
+            self.unproven.retain(|other| *other != config);
+        }
+        self.store(cx);
+    }
+
+    /// Lets completed instances run again, unless the active version has the tasks of `before`.
+    pub(super) fn review_completion(&mut self, before: Option<&Definition>) {
+        let versions = self.active.as_deref().zip(before);
+        if !versions.is_some_and(|(after, before)| after.adopts(before)) {
+            self.completion.exits = 0;
+        }
+    }
+
+    /// Whether a task of the active version runs, for the dependencies that wait only for that.
+    pub fn has_started(&self) -> bool {
+        let is_running = |class: Class| class.condition >= Condition::Running && !class.is_outdated;
+        !self.is_step() && !self.awaits_approval() && self.tasks.count(is_running) > 0
+    }
+
+    /// Whether an app that awaits this one would have to wait, although it is not being changed.
+    pub fn lacks(&self, state: Awaited) -> bool {
+        match state {
+            Awaited::Started => !self.is_step() && self.wanted() > 0 && !self.has_started(),
+            Awaited::Healthy => {
+                let ready = self
+                    .tasks
+                    .count(|class| class.condition == Condition::Ready);
+                !self.is_step() && self.wanted() > 0 && ready == 0
+            }
+            Awaited::Completed => false,
+        }
+    }
+
+    /// Why the deployment fails in this step, as the end of a sentence.
+    pub(super) fn step_failure(&self) -> Option<String> {
+        match self.stage() {
+            Stage::Ended(outcome) => self.describe_failure(outcome),
+            _ => None,
+        }
+    }
+
+    /// Explains a step whose latest run has not succeeded.
+    pub fn why_step_failed(&self) -> Option<String> {
+        let is_skipped = self.active.as_ref()?.app.instances == 0;
+        let outcome = self
+            .step_outcome()
+            .filter(|_| self.is_step() && !is_skipped)?;
+        Some(format!(
+            "In its last run, {}.",
+            self.describe_failure(outcome)?
+        ))
+    }
+
+    fn describe_failure(&self, outcome: StepOutcome) -> Option<String> {
+        let run = self.step_run()?;
+        let id = &self.id;
+        let failure = self
+            .last_failure
+            .as_ref()
+            .filter(|last| last.task_id == run.task_id);
+        let message = failure.map_or("it was killed", |last| last.message.trim_end_matches('.'));
+        match outcome {
+            StepOutcome::Succeeded => None,
+            StepOutcome::Failed => Some(format!(
+                "the step failed ({message}). `tepui logs {}` shows its output",
+                run.task_id
+            )),
+            StepOutcome::Unknown => Some(format!(
+                "the step was lost, so its outcome is unknown. Check what it has done, and then \
+                 run it again with `tepui restart {id}`"
+            )),
+        }
+    }
+}
+
+/// Whether the exit of this task with 0 is no failure.
+pub(super) fn may_complete(task: &Task) -> bool {
+    task.definition.app.lifecycle.restart != Restart::Always
+}

@@ -1,0 +1,296 @@
+//! `tepui run compose.yaml`: reads a project, builds its images, and deploys it as a group.
+
+mod builder;
+mod checks;
+mod flags;
+mod sources;
+
+pub use flags::ComposeFlags;
+
+use super::run::{Flags, with_user};
+use super::{Common, Outcome, deploy, sealing, unserved, wait};
+use crate::failure::{Failure, code};
+use crate::session::Session;
+use crate::text::plain;
+use crate::things::schedulers::say_addresses;
+use builder::Builder;
+use serde_json::Value;
+use std::io::IsTerminal;
+use std::path::{Path, PathBuf};
+use tepui_api::change::{Change, Done};
+use tepui_api::error::ErrorCode;
+use tepui_api::schedulers::{Deployment, GroupDetail, Rows};
+use tepui_compose::{BUILD_LABEL, Build, Deployed, FILE_NAMES, Project, Remark, Scope};
+use tepui_project::{Disk, absolute};
+
+/// The maximum number of refusals, or of notes, that are shown.
+const SHOWN_MAX: usize = 100;
+
+/// The Compose file in the directory `path`, or else `path` itself.
+pub(super) fn file_in(path: &Path) -> Result<PathBuf, Failure> {
+    if path == "-" || !path.is_dir() {
+        return Ok(path.into());
+    }
+    let mut files = FILE_NAMES.iter().map(|name| path.join(name));
+    let why = || format!("{} has no {}: name a file", path.display(), FILE_NAMES[0]);
+    files
+        .find(|file| file.is_file())
+        .ok_or_else(|| Failure::usage(why()))
+}
+
+pub(super) fn run(
+    session: &mut Session<'_, '_>,
+    path: &Path,
+    flags: &Flags,
+) -> Result<(), Failure> {
+    if path == "-" {
+        let why = "a Compose file refers to the files around it: save it, and give its path";
+        return Err(Failure::usage(why));
+    }
+    let has_found_file = flags.file.as_deref() != Some(path);
+    let options = flags.compose.options(&flags.allowed_paths, has_found_file);
+    let file = absolute(path);
+    let loaded = tepui_compose::read(&file, &Disk, &options).map_err(|one| refusal(&[one]))?;
+    let running = running(session, flags, loaded.id())?;
+    let deployed = deployed(&running);
+    let mut project = loaded.translate(&deployed);
+    check_remarks(session, &project, flags.strict)?;
+    let consent = flags.common.consent;
+    let is_attended = !consent.yes && std::io::stdin().is_terminal();
+    if !(project.has_own_name || is_attended || consent.dry_run || flags.compose.print) {
+        return Err(Failure::usage(format!(
+            "the project has no name, and another checkout would create an empty twin: add \
+             `name: {0}` to the file, or `--project {0}`",
+            &project.id()[1..]
+        )));
+    }
+    let builds = reuse_images(&mut project, &deployed, flags.compose.build);
+    say_services(session, &project, &builds);
+    if flags.compose.print {
+        let text = serde_json::to_string_pretty(&project.group).expect("keys are strings");
+        return session.say(format_args!("{text}"));
+    }
+    let scope = Scope::around(&file, &Disk, &options.allowed_paths);
+    let unsealed = tepui_compose::sealing::take(&mut project.group, &scope);
+    let unsealed = unsealed.map_err(|one| refusal(&[project.locate(&one.path, &one.message)]))?;
+    sealing::seal(session, &mut project.group, &unsealed)?;
+    checks::with_cluster(
+        session,
+        &project,
+        &change(&project, flags),
+        &flags.common.of,
+    )?;
+    if !consent.dry_run && !builds.is_empty() {
+        if !consent.yes && !is_attended && !running.members.is_empty() {
+            let why = "there is no terminal to confirm the change on: add --yes, or --dry-run";
+            return Err(Failure::new(code::REFUSED, why));
+        }
+        let builder = Builder::find(flags.compose.builder.as_deref())?;
+        for (build, digest) in builds {
+            let image = builder.build_and_push(session, &build)?;
+            // Other sources can give the same image, whose apps must not restart.
+            let same = running_build(&project, &build, &deployed).filter(|(old, _)| *old == image);
+            let digest = same.map_or(digest.as_deref(), |(_, digest)| digest);
+            project.set_image(&build, &image, digest);
+        }
+    }
+    let common = Common {
+        // `tepui rehearse` has none of these flags, so it would read another project.
+        source: (flags.compose == ComposeFlags::default()).then(|| path.display().to_string()),
+        always_asks: is_attended,
+        ..flags.data.added_to(&flags.common)
+    };
+    let change = change(&project, flags);
+    let mut deploying = flags.deploying;
+    deploying.waiting.shows_crashes = true;
+    let outcome = deploy(session, &change, &common, deploying)?;
+    if outcome == Outcome::Unchanged {
+        await_earlier_run(session, flags, project.id())?;
+    }
+    if outcome != Outcome::Open {
+        let group: GroupDetail = session.view(&common.of.group_path(project.id()))?;
+        say_addresses(session, &group);
+        unserved::warn(
+            session,
+            &common.of,
+            &[change],
+            outcome != Outcome::Unchanged,
+        );
+    }
+    Ok(())
+}
+
+/// Gives an unchanged project the outcome of the run that has deployed it. Otherwise repeating an
+/// interrupted or failed pipeline would pass.
+fn await_earlier_run(
+    session: &mut Session<'_, '_>,
+    flags: &Flags,
+    id: &str,
+) -> Result<(), Failure> {
+    let of = &flags.common.of;
+    let prefix = format!("{id}/");
+    let running: Rows<Deployment> = session.view(&format!("deployments?{}", of.query()))?;
+    for mut one in running.items.into_iter().filter(|one| !one.current.paused) {
+        one.apps.retain(|app| app.starts_with(&prefix));
+        if !one.apps.is_empty() {
+            session.hint(format_args!(
+                "Waiting for its deployment, which is still in progress."
+            ));
+            let done = Done {
+                deployment: Some(one.id),
+                apps: one.apps,
+                ..Done::default()
+            };
+            wait::deployment(session, of, &done, flags.deploying.waiting)?;
+        }
+    }
+    let group: GroupDetail = session.view(&of.group_path(id))?;
+    group
+        .members
+        .iter()
+        .try_for_each(|member| wait::unchanged(session, of, &member.app))
+}
+
+/// The change that deploys the project, with its definition in the long form.
+fn change(project: &Project, flags: &Flags) -> Change {
+    let definition = project.group.clone();
+    let mut change = with_user(Change::PutGroup { definition }, flags);
+    change.expand();
+    change
+}
+
+/// The group that has the project's id. It is empty for a new project.
+fn running(session: &mut Session<'_, '_>, flags: &Flags, id: &str) -> Result<GroupDetail, Failure> {
+    match session.view(&flags.common.of.group_path(id)) {
+        Err(failure) if failure.cause == Some(ErrorCode::NotFound) => Ok(GroupDetail::default()),
+        Err(failure) if failure.code == code::NO_MASTER && flags.compose.print => {
+            session.hint(format_args!(
+                "WARNING: no master answers, so this is a new project."
+            ));
+            Ok(GroupDetail::default())
+        }
+        Err(failure) if failure.cause == Some(ErrorCode::UnknownRoute) => {
+            let why = "this cluster's release cannot run Compose files: upgrade all nodes first";
+            Err(Failure::new(code::FAILED, why))
+        }
+        read => read,
+    }
+}
+
+fn deployed(group: &GroupDetail) -> Deployed {
+    let apps = group.members.iter();
+    let volumes = group.named_volumes.iter();
+    let short = volumes.filter_map(|one| one.name.strip_prefix(&group.id)?.strip_prefix('/'));
+    Deployed {
+        apps: apps
+            .map(|one| (one.app.id.clone(), one.definition.clone()))
+            .collect(),
+        volumes: short.map(String::from).collect(),
+    }
+}
+
+fn lines(remarks: &[Remark]) -> Vec<String> {
+    let shown = remarks.iter().take(SHOWN_MAX);
+    let mut lines = Vec::from_iter(shown.map(|one| plain(&one.to_string()).into_owned()));
+    if remarks.len() > SHOWN_MAX {
+        lines.push(format!("And {} more.", remarks.len() - SHOWN_MAX));
+    }
+    lines
+}
+
+fn refusal(remarks: &[Remark]) -> Failure {
+    let mut text = lines(remarks).join("\n");
+    if let Some(one) = remarks.iter().find(|one| one.file.contains(".override.")) {
+        text += &format!(
+            "\nIf {} is meant for development, add --no-override instead.",
+            plain(&one.file)
+        );
+    }
+    Failure::new(code::FAILED, format!("{text}\nNothing was deployed."))
+}
+
+fn check_remarks(
+    session: &mut Session<'_, '_>,
+    project: &Project,
+    is_strict: bool,
+) -> Result<(), Failure> {
+    if !project.refusals.is_empty() {
+        return Err(refusal(&project.refusals));
+    }
+    if is_strict && !project.notes.is_empty() {
+        return Err(refusal(&project.notes));
+    }
+    for line in lines(&project.notes) {
+        session.hint(format_args!("WARNING: {line}"));
+    }
+    Ok(())
+}
+
+/// The image that the first running app of a build has, and the digest of its sources.
+fn running_build<'a>(
+    project: &Project,
+    build: &Build,
+    deployed: &'a Deployed,
+) -> Option<(&'a str, Option<&'a str>)> {
+    let mut apps = build.apps.iter();
+    let app = apps.find_map(|index| deployed.apps.get(&project.app_id(*index)))?;
+    let image = app["container"]["docker"]["image"].as_str()?;
+    Some((image, app["labels"][BUILD_LABEL].as_str()))
+}
+
+/// Gives the running image to each build whose sources are unchanged. Returns the other builds,
+/// each with the digest of its sources. Their apps get a placeholder.
+fn reuse_images(
+    project: &mut Project,
+    deployed: &Deployed,
+    builds_all: bool,
+) -> Vec<(Build, Option<String>)> {
+    let mut open = Vec::new();
+    for build in project.builds.clone() {
+        let digest = sources::digest(&build);
+        match running_build(project, &build, deployed) {
+            Some((image, Some(old))) if digest.as_deref() == Some(old) && !builds_all => {
+                project.set_image(&build, image, Some(old));
+            }
+            _ => {
+                project.set_image(&build, &format!("{}:to-be-built", build.repository), None);
+                open.push((build, digest));
+            }
+        }
+    }
+    open
+}
+
+/// Says which files were read, and what has become of each service.
+fn say_services(
+    session: &mut Session<'_, '_>,
+    project: &Project,
+    builds: &[(Build, Option<String>)],
+) {
+    let read = format!(
+        "Project {}, from {}:",
+        project.id(),
+        project.files.join(", ")
+    );
+    session.hint(format_args!("{}", session.shown(&read)));
+    let names = project.services.iter().map(|one| one.name.len());
+    let width = names.max().unwrap_or(0).min(40);
+    for (index, service) in project.services.iter().enumerate() {
+        let app: &Value = &project.group["apps"][index];
+        let mut text = match builds.iter().find(|(build, _)| build.apps.contains(&index)) {
+            Some((build, _)) => format!("{}, to be built", build.repository),
+            None => app["image"].as_str().unwrap_or_default().to_owned(),
+        };
+        if app["step"] == true {
+            text += ", a step";
+        }
+        if app["upgradeStrategy"]["minimumHealthCapacity"] == 0.0 {
+            text += ", down while it is replaced";
+        }
+        if app["id"] != *service.name {
+            text += &format!(", as {}", project.app_id(index));
+        }
+        let line = format!("{:width$}  {text}", service.name);
+        session.hint(format_args!("  {}", session.shown(&line)));
+    }
+}

@@ -1,0 +1,5 @@
+services:
+  part:
+    image: part:${PART:-default}
+    environment: {OWN: "0", INHERITED: $TAG}
+    volumes: [./files:/files]
