@@ -27,7 +27,8 @@ impl Drawing<'_> {
 
     pub fn size(&self, axis: usize) -> usize {
         let ends = (0..self.view.nodes.len()).map(|index| self.corner(index)[axis] + BOX[axis]);
-        ends.max().unwrap_or(0) + 2
+        let lane = [0, (PITCH[1] - BOX[1]) / 2][axis];
+        ends.max().unwrap_or(0) + lane + 2
     }
 
     /// Draws either the on-success links or all other links, as one SVG path with arrowheads.
@@ -42,7 +43,15 @@ impl Drawing<'_> {
             let bend = (PITCH[0] - BOX[0]) / 2;
             let out = x + bend;
             let into = end.saturating_sub(bend);
-            format!("M{x} {y}C{out} {y} {into} {end_y} {end} {end_y}m-6 -4l6 4l-6 4")
+            let line = if end > x + PITCH[0] {
+                // Behind the boxes in between, the arrow would seem to start at one of them.
+                let lane = end_y + PITCH[1] / 2;
+                let (from, to) = (out + bend, into - bend);
+                format!("C{out} {y} {out} {lane} {from} {lane}H{to}C{into} {lane} {into} {end_y}")
+            } else {
+                format!("C{out} {y} {into} {end_y}")
+            };
+            format!("M{x} {y}{line} {end} {end_y}m-6 -4l6 4l-6 4")
         });
         Safe(arrows.collect())
     }
