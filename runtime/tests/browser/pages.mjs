@@ -76,6 +76,7 @@ async function addresses() {
     "jobs/*": "/jobs/export",
     calendar: "/calendar?from=2100-01-01",
     graph: "/graph",
+    group: "/group?id=/store",
     queue: "/queue",
     "queue/*": "/queue/1",
     "define/app": "/define/app?app=/store/web",
