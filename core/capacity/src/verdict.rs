@@ -239,6 +239,9 @@ fn order_text(shortfalls: &[Shortfall]) -> String {
     }
 }
 
+const DEPENDS_ON_STEPS: &str =
+    "It depends on the order of its steps and dependencies. `tepui rehearse` simulates that.";
+
 impl fmt::Display for Uncertainty {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text = match self {
@@ -247,10 +250,7 @@ impl fmt::Display for Uncertainty {
             Uncertainty::TooManyApps(count) => format!(
                 "It did in each placement that was tried, but {count} apps have too many to try."
             ),
-            Uncertainty::Dependencies => String::from(
-                "It depends on the order of its steps and dependencies. `tepui rehearse` simulates \
-                 that.",
-            ),
+            Uncertainty::Dependencies => String::from(DEPENDS_ON_STEPS),
             Uncertainty::TooLarge => String::from("The calculation would take too long."),
             Uncertainty::OpenDeployment(name) => {
                 format!("It depends on the open deployment of {}.", name.id)
