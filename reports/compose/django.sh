@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # Takes the Django project through releases and lost hosts, while visitors place orders.
-# shellcheck disable=SC2154 # `trial` sets the variables.
+# shellcheck disable=SC2154,SC2034 # `trial` sets the variables, and reads `facts`.
 
 # Orders a second.
 rate=5
