@@ -394,3 +394,32 @@ fn the_variables_of_the_shell_count_wherever_they_are_used() {
     let refusal = translate(&tree, &options, &Deployed::default()).unwrap_err();
     assert!(refusal.contains("COMPOSE_FILE"), "{refusal}");
 }
+
+#[test]
+fn nested_keys_without_an_effect_are_noted() {
+    let file = "\
+name: shop
+services:
+  web:
+    image: nginx
+    ports: [{target: 80, published: 8081, mode: host}]
+    volumes: [{type: volume, source: data, target: /data, consistency: cached}]
+    configs: [site]
+    networks: [back]
+volumes: {data: {labels: {of: volume}}}
+configs: {site: {content: text, labels: {of: config}}}
+networks: {back: {attachable: true, labels: {of: network}}}
+";
+    let project = read(&[("compose.yaml", file)]).unwrap();
+    let notes = Vec::from_iter(project.notes.iter().map(ToString::to_string)).join("\n");
+    let keys = [
+        ("mode", 1),
+        ("consistency", 1),
+        ("attachable", 1),
+        ("labels", 3),
+    ];
+    for (key, count) in keys {
+        let found = notes.matches(&format!("{key}: is ignored")).count();
+        assert_eq!(found, count, "{key} in {notes}");
+    }
+}

@@ -100,6 +100,17 @@ pub(super) fn ignore(node: &Node, why: &str, cx: &mut Context<'_>) {
     }
 }
 
+/// Notes each of `keys` that `node` has.
+pub(super) fn ignore_keys(node: &Node, keys: &[&str], why: &str, cx: &mut Context<'_>) {
+    for node in keys.iter().filter_map(|key| node.get(key)) {
+        ignore(node, why, cx);
+    }
+}
+
+pub(super) fn ignore_labels(node: &Node, cx: &mut Context<'_>) {
+    ignore_keys(node, &["labels"], "only apps have labels", cx);
+}
+
 pub(super) fn of_service(draft: &mut Draft, cx: &mut Context<'_>) -> Result<(), Remark> {
     for (key, node) in draft.node.settings()? {
         if let Some(why) = find(&IGNORED, key) {

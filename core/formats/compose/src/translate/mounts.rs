@@ -77,6 +77,11 @@ fn long(item: &Node, cx: &mut Context<'_>) -> Result<Mount, Remark> {
     if let Some(node) = options.and_then(|all| all.get("nocopy")) {
         super::keys::ignore(node, "a new volume gets the image's files", cx);
     }
+    if let Some(options) = options {
+        super::keys::ignore_labels(options, cx);
+    }
+    let why = "Tepui chooses how it is mounted";
+    super::keys::ignore_keys(item, &["consistency", "bind"], why, cx);
     let source = match (item.required("type")?, item.text_of("source")?) {
         ("volume", Some(name)) => Source::Volume(name.into()),
         ("volume", None) => Source::Anonymous,
@@ -187,6 +192,8 @@ pub(super) fn granted(
     {
         return Err(node.remark("is not supported. Write the finished content into a file"));
     }
+    super::keys::ignore_labels(source, cx);
+    super::keys::ignore_keys(source, &["driver_opts"], "it has no driver", cx);
     if let Some(external) = source.get("external").filter(|node| !node.is_unset()) {
         let name = source
             .text_of("name")?

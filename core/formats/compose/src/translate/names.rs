@@ -168,6 +168,7 @@ fn networks(draft: &Draft, cx: &mut Context<'_>) -> Result<Vec<String>, Remark> 
             "internal",
             "labels",
         ])?;
+        super::keys::ignore_labels(network, cx);
         for (key, node) in network
             .settings()?
             .into_iter()
@@ -183,7 +184,7 @@ fn networks(draft: &Draft, cx: &mut Context<'_>) -> Result<Vec<String>, Remark> 
                     "is ignored: only this project's services are connected. For a proxy, use \
                      --domain, and for another project, allowFrom in x-tepui",
                 ),
-                "ipam" | "driver_opts" | "enable_ipv6" => {
+                "ipam" | "driver_opts" | "enable_ipv4" | "enable_ipv6" | "attachable" | "name" => {
                     ignore(node, "the project is on the cluster network", cx);
                 }
                 "driver" if !matches!(node.text()?, "bridge" | "overlay") => {

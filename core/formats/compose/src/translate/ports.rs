@@ -20,7 +20,8 @@ const DATABASES: [u16; 14] = [
 pub(super) fn apply(drafts: &mut [Draft], cx: &mut Context<'_>) {
     let mut entries = Vec::new();
     for draft in drafts.iter_mut() {
-        let own = cx.check(read(&draft.node)).unwrap_or_default();
+        let own = read(&draft.node, cx);
+        let own = cx.check(own).unwrap_or_default();
         draft.facts.ports = own.iter().map(|(port, _)| port.clone()).collect();
         entries.push(own);
     }
@@ -223,7 +224,7 @@ fn target(choice: &DomainChoice, drafts: &[Draft], whole: &Node) -> Result<(usiz
     Ok((index, port))
 }
 
-fn read(service: &Node) -> Result<Vec<(Port, Node)>, Remark> {
+fn read(service: &Node, cx: &mut Context<'_>) -> Result<Vec<(Port, Node)>, Remark> {
     let mut ports: Vec<(Port, Node)> = Vec::new();
     for item in service.items_of("ports")? {
         let invalid = || item.remark("must be [[ADDRESS:]PORT:]PORT[/PROTOCOL], such as 8080:80");
@@ -237,6 +238,8 @@ fn read(service: &Node) -> Result<Vec<(Port, Node)>, Remark> {
                 "mode",
                 "name",
             ])?;
+            let why = "the load balancers forward each published port";
+            super::keys::ignore_keys(item, &["mode", "name", "app_protocol"], why, cx);
             let optional = |key| item.text_of(key).map(Option::unwrap_or_default);
             (
                 optional("host_ip")?,

@@ -186,6 +186,7 @@ impl Storage {
             ))
         })?;
         volume.only_keys(&["driver", "driver_opts", "external", "name", "labels"])?;
+        super::keys::ignore_labels(volume, cx);
         let has_driver = |node: &&Node| !node.is_unset() && node.text() != Ok("local");
         if let Some(node) = ["driver", "driver_opts"]
             .iter()
