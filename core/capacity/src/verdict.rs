@@ -248,7 +248,7 @@ impl fmt::Display for Uncertainty {
             Uncertainty::Gap(gap) => gap.to_string(),
             Uncertainty::Order(shortfalls) => order_text(shortfalls),
             Uncertainty::TooManyApps(count) => format!(
-                "It did in each placement that was tried, but {count} apps have too many to try."
+                "It fits in each placement that was tried, but {count} apps allow too many others."
             ),
             Uncertainty::Dependencies => String::from(DEPENDS_ON_STEPS),
             Uncertainty::TooLarge => String::from("The calculation would take too long."),

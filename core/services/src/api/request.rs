@@ -230,6 +230,20 @@ pub struct GroupUpdate {
     pub volumes: Option<Vec<GroupVolume>>,
 }
 
+impl GroupUpdate {
+    /// The ids of the apps and pods in this group and in all its subgroups.
+    pub(crate) fn member_ids(&self) -> Vec<&PathId> {
+        let mut ids = Vec::new();
+        let mut groups = Vec::from([self]);
+        while let Some(group) = groups.pop() {
+            let members = group.apps.iter().chain(&group.pods).flatten();
+            ids.extend(members.map(|app| &app.id));
+            groups.extend(group.groups.iter().flatten());
+        }
+        ids
+    }
+}
+
 /// Tasks to kill.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Selection {

@@ -167,19 +167,11 @@ fn why_failed(service: &Service, id: &PathId, cause: &str, state: Option<String>
 /// `change` submits again. Submitting the definition again shows that the user accepts the
 /// app's present state.
 pub(super) fn dismiss(change: &Change, turn: &mut Turn<'_>) {
-    let mut ids = Vec::new();
-    let mut groups = Vec::new();
-    match change {
-        Change::Apps { apps, .. } => ids.extend(apps.iter().map(|(id, _)| id)),
-        Change::Group { group, .. } => groups.push(group),
-        _ => {}
-    }
-    // Collect the apps and pods of the group and of all its subgroups.
-    while let Some(group) = groups.pop() {
-        let members = group.apps.iter().chain(&group.pods).flatten();
-        ids.extend(members.map(|app| &app.id));
-        groups.extend(group.groups.iter().flatten());
-    }
+    let ids = match change {
+        Change::Apps { apps, .. } => apps.iter().map(|(id, _)| id).collect(),
+        Change::Group { group, .. } => group.member_ids(),
+        _ => Vec::new(),
+    };
     for id in ids {
         let apps = turn.apps();
         if let Some(latest) = apps.catalog.app(id)

@@ -2,7 +2,7 @@
 //! supersedes.
 
 use super::Services;
-use crate::api::{AppChange, Change, Error, GroupUpdate, StepOutcome};
+use crate::api::{AppChange, Change, Error, StepOutcome};
 use crate::catalog::{Proposal, Renewal};
 use crate::definition::{Definition, PathId};
 use crate::service::Service;
@@ -164,24 +164,16 @@ fn is_revert(change: &Change, app: &PathId) -> bool {
 
 /// The apps whose whole definitions are in the request.
 fn submitted(change: &Change) -> Vec<&PathId> {
-    let mut ids = Vec::new();
-    let mut groups: Vec<&GroupUpdate> = Vec::new();
     match change {
         Change::Apps { apps, .. } => {
             let whole = apps
                 .iter()
                 .filter(|(_, change)| matches!(change, AppChange::Replace(_)));
-            ids.extend(whole.map(|(id, _)| id));
+            whole.map(|(id, _)| id).collect()
         }
-        Change::Group { group, .. } => groups.push(group),
-        _ => {}
+        Change::Group { group, .. } => group.member_ids(),
+        _ => Vec::new(),
     }
-    while let Some(group) = groups.pop() {
-        let members = group.apps.iter().chain(&group.pods).flatten();
-        ids.extend(members.map(|app| &app.id));
-        groups.extend(group.groups.iter().flatten());
-    }
-    ids
 }
 
 /// Warns that a return to an earlier version leaves the work of its steps in place.
