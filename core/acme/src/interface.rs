@@ -263,6 +263,8 @@ pub enum Query {
 pub struct Domains {
     pub(crate) setup: Setup,
     pub(crate) records: Vec<(String, CertificateOrder)>,
+    /// The top-level group of each domain.
+    pub(crate) owners: BTreeMap<String, String>,
 }
 
 /// The settings on which the result of a self-check depends.
@@ -282,6 +284,11 @@ impl Query {
             Query::Due => due_records(services, now),
             Query::Recorded => published_records(services),
         };
+        let owner = |domain: &String| Some((domain.clone(), services.owner_of(domain)?.into()));
+        let owners = records
+            .iter()
+            .filter_map(|(domain, _)| owner(domain))
+            .collect();
         let balancers = services.host_services().balancers.values();
         Reply::Domains(services.acme().map(|acme| Domains {
             setup: Setup {
@@ -289,6 +296,7 @@ impl Query {
                 balancers: balancers.cloned().collect(),
             },
             records,
+            owners,
         }))
     }
 }

@@ -15,6 +15,10 @@ use tepui_core::time::Time;
 
 const ATTEMPTS_MAX: usize = 8;
 
+/// A group without an attempt may start one up to this number, so that it never waits for the
+/// timeouts of another group's domains.
+const ATTEMPTS_MAX_FOR_FIRST: usize = 16;
+
 /// Domains with an error start only below this number of attempts, so that their timeouts cannot
 /// delay a new domain.
 const ATTEMPTS_MAX_AFTER_ERROR: usize = 4;
@@ -48,6 +52,8 @@ pub struct Queue {
     setup: Arc<Setup>,
     paces: BTreeMap<String, Pace>,
     attempts: BTreeMap<String, Attempt>,
+    /// The top-level group of each due domain.
+    owners: BTreeMap<String, String>,
     is_reading: bool,
     /// Whether only an event can make a domain due, because ACME is disabled.
     is_idle: bool,
@@ -129,6 +135,10 @@ impl Queue {
         let now = cx.now.mono;
         self.use_setup(due.setup, cx);
         let mut previous = mem::take(&mut self.paces);
+        // The domain of a running attempt is not due while its order is with the CA.
+        self.owners
+            .retain(|domain, _| self.attempts.contains_key(domain));
+        self.owners.extend(due.owners);
         let mut waiting = Vec::new();
         for (domain, record) in due.records {
             let pace = previous.remove(&domain).unwrap_or(Pace {
@@ -145,18 +155,43 @@ impl Queue {
         }
         // The longest wait goes first, or the same few domains would take all turns.
         waiting.sort_by_key(|(_, record, pace)| (record.error.is_some(), pace.next));
-        for (domain, record, pace) in waiting {
+        // Groups take turns: each domain is ranked by how many of its group go before it.
+        let mut running = self.attempts_by_group();
+        let mut counts = running.clone();
+        let mut turns = Vec::new();
+        for next in waiting {
+            let count = counts.entry(self.owner(&next.0)).or_default();
+            *count += 1;
+            turns.push((*count, next));
+        }
+        turns.sort_by_key(|(turn, _)| *turn);
+        for (_, (domain, record, pace)) in turns {
+            let of_group = running.entry(self.owner(&domain)).or_default();
             let attempts_max = match record.error {
+                _ if *of_group == 0 => ATTEMPTS_MAX_FOR_FIRST,
                 Some(_) => ATTEMPTS_MAX_AFTER_ERROR,
                 None => ATTEMPTS_MAX,
             };
             if self.attempts.len() >= attempts_max {
-                break;
+                continue;
             }
+            *of_group += 1;
             let mut attempt = Attempt::new(Arc::clone(&self.setup), domain.clone(), record, pace);
             let next = attempt.start(cx);
             self.follow(domain, attempt, next, cx);
         }
+    }
+
+    fn owner(&self, domain: &str) -> String {
+        self.owners.get(domain).cloned().unwrap_or_default()
+    }
+
+    fn attempts_by_group(&self) -> BTreeMap<String, usize> {
+        let mut counts = BTreeMap::new();
+        for domain in self.attempts.keys() {
+            *counts.entry(self.owner(domain)).or_default() += 1;
+        }
+        counts
     }
 
     /// Returns whether the attempt has ended with the record of a certificate.

@@ -11,6 +11,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
+use tepui_core::ids::AgentId;
 use tepui_core::message::scheduler::Call;
 use tepui_core::model::{Claim, ClaimState};
 use tepui_core::placement::{
@@ -133,6 +134,11 @@ impl Work {
             && !self.is_claim_paused
             && self.needs.claimed_amounts().is_some()
             && !export.operator.is_preemptible(&self.role)
+    }
+
+    /// Whether this work may take what the claims of others have only gathered.
+    fn takes_idle_holds(&self) -> bool {
+        self.is_app && !self.is_claim_paused && self.needs.claimed_amounts().is_some()
     }
 
     fn is_claimant(&self, claim: &tepui_export::Claim) -> bool {
@@ -394,13 +400,17 @@ impl Capacity<'_> {
             return self.with_unknowns(&question, self.decide_orders(&question));
         }
         let others = self.others(&question);
+        let mut with_goal = question.subjects.iter().filter(|one| one.goal.is_some());
+        let takes_idle = with_goal.all(|one| one.work.takes_idle_holds());
+        let is_idle =
+            |claim: &tepui_export::Claim, id: &AgentId| takes_idle && claim.gathering.contains(id);
         let holds = Vec::from_iter(export.claims.iter().filter(|claim| {
             // Free capacity is open to all who compete, so a hold is freed only if its claimant
             // has no rival.
             let mut competing = question.subjects.iter().chain(others.iter().copied());
             let is_usable = competing.all(|one| one.work.is_claimant(claim))
                 || (is_free_to_preempt && export.always_yields(&claim.role));
-            claim.has_holds() && !is_usable
+            !is_usable && claim.holds().any(|(id, _)| !is_idle(claim, id))
         }));
         let Some(first) = holds.first() else {
             return self.with_unknowns(&question, self.decide_orders(&question));
@@ -408,7 +418,7 @@ impl Capacity<'_> {
         let mut with_holds = question.clone();
         for claim in &holds {
             self.agents.spend(claim.held.len() as u64);
-            for (id, held) in claim.holds() {
+            for (id, held) in claim.holds().filter(|(id, _)| !is_idle(claim, id)) {
                 if let Some(agent) = self.agents.index(id) {
                     with_holds.available.occupy(agent, &held, &claim.role);
                 }

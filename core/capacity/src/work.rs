@@ -37,6 +37,8 @@ pub struct Work {
     pub needs: Needs,
     /// Whether the scheduler claims capacity for tasks that fit nowhere, as Tepui's own do.
     pub makes_claims: bool,
+    /// Whether the scheduler of apps runs these tasks.
+    pub is_app: bool,
     /// See [`Services::is_claim_paused`].
     pub is_claim_paused: bool,
     /// The name of the claim whose held capacity these tasks would use.
@@ -130,6 +132,7 @@ impl Work {
             accepts: Accepts::of(&info.capabilities),
             needs,
             makes_claims: framework.scheduler.is_some() && !id.is_empty(),
+            is_app: framework.apps().is_some() && !id.is_empty(),
             is_claim_paused: false,
             claim_name: None,
             is_on_network: false,

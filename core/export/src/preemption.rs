@@ -37,6 +37,9 @@ pub struct Claim {
     /// The statically reserved resources that it holds too.
     #[serde(default)]
     pub reserved: BTreeMap<AgentId, Resources>,
+    /// The agents on which the claim only gathers, so that an app may take what it holds there.
+    #[serde(default)]
+    pub gathering: BTreeSet<AgentId>,
 }
 
 /// Tasks that end together, such as the tasks of a gang.
@@ -277,6 +280,7 @@ impl Export {
                 state: view.status.state,
                 held,
                 reserved,
+                gathering: view.gathering.iter().cloned().collect(),
             };
             if is_visible {
                 claim.framework_id = Some(view.framework_id.clone());

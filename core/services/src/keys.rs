@@ -65,6 +65,9 @@ pub const KEPT: &str = "kept:";
 /// The key prefix for the record of a procedure. Release 0.3.0 refuses to export entries with an
 /// unknown prefix. It takes these for steps of deployments that do not exist, and skips them.
 pub const PROCEDURE: &str = "step:operation:";
+/// The key prefix for the group that has stopped publishing a domain or TCP port. Release 0.3.0
+/// skips it, like [`PROCEDURE`].
+pub const RELEASED_DOMAIN: &str = "step:domain:";
 /// The key of the entry that lists the volumes to restore after the loss of all hosts.
 pub const RECOVERY: &str = "recovery";
 /// The key prefix for the record of one instance's persistent volumes.

@@ -17,6 +17,8 @@ pub(crate) const DEPTH_MAX: usize = 64;
 /// The maximum number of bytes by which expanding aliases may enlarge a file.
 pub(crate) const GROWTH_MAX: usize = 8 << 20;
 
+const OVER_A_LIMIT: &str = "over a limit: 64 levels, or 8 MiB that aliases repeat";
+
 /// The bytes that each value adds to the size of a document, in addition to its text.
 pub(crate) const VALUE_BYTES: usize = 8;
 
@@ -156,6 +158,7 @@ impl<'a> Tree<'a> {
         let mut documents = Vec::new();
         let mut open = Vec::<usize>::new();
         let mut anchors = BTreeMap::new();
+        let mut growth = Growth::new(text);
         // The text that follows the most recently parsed value.
         let mut rest = "";
         for event in Parser::new_from_str(text) {
@@ -216,6 +219,9 @@ impl<'a> Tree<'a> {
                 Some((Node::List(children) | Node::Object(children), _)) => children.push(child),
                 _ => documents.push(child),
             }
+            if node.is_none() && !growth.add_alias(&nodes, child) {
+                return Err(error(span.start, OVER_A_LIMIT));
+            }
             if matches!(node, Some(Node::List(_) | Node::Object(_))) {
                 open.push(index);
             }
@@ -227,6 +233,50 @@ impl<'a> Tree<'a> {
             documents,
             tags,
         })
+    }
+}
+
+/// Counts what aliases repeat without expanding them, so that a small file cannot cost much time.
+struct Growth {
+    /// The expanded size of each node that an alias has needed.
+    sizes: BTreeMap<usize, usize>,
+    bytes_left: usize,
+}
+
+impl Growth {
+    fn new(text: &str) -> Growth {
+        Growth {
+            sizes: BTreeMap::new(),
+            // Never less than what the readers allow.
+            bytes_left: GROWTH_MAX + text.len() * (VALUE_BYTES + 1),
+        }
+    }
+
+    /// Returns whether the aliases are still within the limit.
+    fn add_alias(&mut self, nodes: &[(Node<'_>, Marker)], target: usize) -> bool {
+        let size = self.size(nodes, target, 0);
+        self.bytes_left = self.bytes_left.saturating_sub(size);
+        self.bytes_left > 0
+    }
+
+    fn size(&mut self, nodes: &[(Node<'_>, Marker)], index: usize, depth: usize) -> usize {
+        if let Some(size) = self.sizes.get(&index) {
+            return *size;
+        }
+        let mut size = VALUE_BYTES;
+        match &nodes[index].0 {
+            // Only the readers tell a node that is too deep, or that contains itself.
+            _ if depth > DEPTH_MAX => {}
+            Node::Quoted(text) | Node::Plain(text) => size += text.len(),
+            Node::List(children) | Node::Object(children) => {
+                self.sizes.insert(index, size);
+                for child in children {
+                    size = size.saturating_add(self.size(nodes, *child, depth + 1));
+                }
+            }
+        }
+        self.sizes.insert(index, size);
+        size
     }
 }
 
@@ -257,10 +307,7 @@ impl Reader<'_, '_> {
         // that is inside its own anchor.
         let size = VALUE_BYTES + bytes;
         if size > self.bytes_left || depth > DEPTH_MAX {
-            return Err(error(
-                *at,
-                "over a limit: 64 levels, or 8 MiB that aliases repeat",
-            ));
+            return Err(error(*at, OVER_A_LIMIT));
         }
         self.bytes_left -= size;
         match node {

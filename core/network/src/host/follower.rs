@@ -42,6 +42,9 @@ pub enum Maintenance {
     Remove,
 }
 
+/// The addresses of a /24, without its first, its last and the gateway's.
+const LEASES_MAX: usize = 253;
+
 /// The state of the parts that run while there is a setup.
 #[derive(Debug)]
 pub struct Observation {
@@ -51,6 +54,8 @@ pub struct Observation {
     pub status: Status,
     /// Why the name server could not be started.
     pub name_server_problem: Option<String>,
+    /// How many addresses of the host's subnet containers have.
+    pub leases: usize,
 }
 
 /// The network's part of a poll.
@@ -215,6 +220,9 @@ impl Follower {
         if let Some(observed) = observed {
             let problem = observed.status.problem.as_ref().map(ToString::to_string);
             report.problem = problem.or(observed.name_server_problem);
+            if report.problem.is_none() && observed.leases >= LEASES_MAX {
+                report.problem = Some(Problem::NoAddress(LEASES_MAX).to_string());
+            }
             report.public_key = observed.public_key;
             report.status = observed.status;
             if self.settings.is_some() && !self.is_current {

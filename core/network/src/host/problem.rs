@@ -74,6 +74,9 @@ pub enum Problem {
     /// A container got its address before the host's subnet changed.
     #[error("the address {0} is not in this host's subnet {1}: start the container again")]
     ForeignAddress(Ipv4Addr, Subnet),
+    /// Containers have all addresses of the host's subnet.
+    #[error("its containers have all {0} addresses of its subnet, so new ones go to other hosts")]
+    NoAddress(usize),
     /// A firewall that the agent does not change may block the network.
     #[error(
         "the nftables chain '{0}' may drop the network's packets: make it accept the tunnel's UDP \

@@ -60,6 +60,7 @@ fn owner(name: &str, value: &[u8]) -> Result<Owner, DecodeError> {
         keys::GROUP => PathId::parse(rest).ok().map(Owner::Group),
         _ if name == VolumeDirectory::KEY => Some(Owner::NotExported),
         _ if name.starts_with(keys::PROCEDURE) => Some(Owner::NotExported),
+        _ if name.starts_with(keys::RELEASED_DOMAIN) => Some(Owner::NotExported),
         keys::DEPLOYMENT | keys::STEP | keys::ROLLOUT_STATE => Some(Owner::Deployment(rest.into())),
         keys::ABSENT | keys::MISSING | keys::ROLES | keys::SEARCH => Some(Owner::Scheduler),
         keys::NETWORK | keys::NETWORK_HOST => Some(Owner::Scheduler),

@@ -1,6 +1,6 @@
 //! Applies requests, and changes of apps and tasks, to the cluster network and the ingress.
 
-use super::ingress::Reach;
+use super::ingress::{Ingress, Reach};
 use super::{Order, Routing, Turn};
 use crate::api::{AppDifference, Error, Event, RoutingRequest};
 use crate::catalog::Proposal;
@@ -171,8 +171,16 @@ impl Routing {
     /// Applies a committed proposal to the domains.
     pub(super) fn commit(&mut self, proposal: &Proposal, turn: &mut Turn<'_>) {
         self.ingress.labelled.apply(&proposal.apps);
+        let owners = self.ingress.domains.owners_in(&proposal.apps);
         let reach = self.ingress.domains.apply(&proposal.apps, turn.step);
         if reach != Reach::Nobody {
+            // In an older cluster, another group may rely on taking a name at once.
+            if turn.apps.config.defaults.has_0_4() {
+                let Ingress {
+                    released, domains, ..
+                } = &mut self.ingress;
+                released.update(owners, domains, turn.now.wall, turn.step);
+            }
             self.ingress.prune_orders(turn.now.wall, turn.step);
             self.announce_routes(proposal, reach, turn);
         }

@@ -1,5 +1,6 @@
 //! Rejects changes of apps that the network or the load balancers could not serve.
 
+use super::ingress::time;
 use super::{Apps, Routing};
 use crate::api::{Change, Error, Problem};
 use crate::catalog::Proposal;
@@ -9,6 +10,8 @@ use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use tepui_core::access::{Action, Object, Rights};
+use tepui_core::time::Wall;
 use tepui_network::Zone;
 
 /// For each app.
@@ -27,6 +30,50 @@ impl Routing {
         }
         self.check_names(change, proposal, apps)?;
         check_published_ports(change, proposal, apps.config)
+    }
+
+    /// Rejects a change that publishes a name which is still kept for another group, unless its
+    /// author may change that group's apps too.
+    pub fn check_released(
+        &self,
+        change: &Change,
+        proposal: &Proposal,
+        author: &Rights,
+        now: Wall,
+    ) -> Result<(), Error> {
+        // A rollback restores the group's own names, and must always be possible.
+        if author.is_admin() || matches!(change, Change::Rollback(_) | Change::AutoRevert(_)) {
+            return Ok(());
+        }
+        let mut problems = Vec::new();
+        for after in proposal.apps.iter().filter_map(|app| app.after.as_ref()) {
+            let id = &after.app.id;
+            let own = Zone::of_app(id.as_str());
+            let is_foreign = |owner: &Zone| {
+                *owner != own && !author.allows(Action::UpdateApps, &Object::app(owner.as_str()))
+            };
+            for (index, publication) in after.app.routing.published.iter().enumerate() {
+                let name = publication.name();
+                if self.ingress.domains.owner_of(&name).is_some() {
+                    continue;
+                }
+                let mut records = self.ingress.released.covering(&name, now);
+                if let Some(released) = records.find(|one| is_foreign(&one.owner)) {
+                    let why = format!(
+                        "{name} stays with the top-level group that published it until {}. An \
+                         administrator can publish it for your group now.",
+                        time(released.until)
+                    );
+                    let problem = Problem::new(format!("/publish({index})"), why);
+                    problems.push(problem_in(change, id, problem));
+                }
+            }
+        }
+        if problems.is_empty() {
+            Ok(())
+        } else {
+            Err(Error::Invalid(problems))
+        }
     }
 
     /// Rejects a change that needs a disabled or full network, or takes another app's domain or

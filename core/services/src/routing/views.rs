@@ -75,6 +75,10 @@ impl Routing {
         self.ingress.due_orders(now.wall, apps.secrets)
     }
 
+    pub fn owner_of(&self, domain: &str) -> Option<&Zone> {
+        self.ingress.domains.owner_of(domain)
+    }
+
     pub fn published_apps(&self) -> Vec<PathId> {
         self.ingress.domains.apps().into_iter().cloned().collect()
     }

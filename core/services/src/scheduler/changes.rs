@@ -15,6 +15,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
+use tepui_core::access::Rights;
 use tepui_core::ids::UpdateId;
 use tepui_core::time::Now;
 
@@ -30,12 +31,21 @@ impl Services {
         dry_run: bool,
         turn: &mut Turn<'_>,
     ) -> Result<Changed, Error> {
-        self.change_starting_empty(change, force, dry_run, &BTreeSet::new(), turn)
+        self.change_as(
+            &Rights::all(),
+            change,
+            force,
+            dry_run,
+            &BTreeSet::new(),
+            turn,
+        )
     }
 
-    /// Like [`Self::change`], with the volumes that a user allows to start empty.
-    pub(super) fn change_starting_empty(
+    /// Like [`Self::change`], with the permissions of its author, and the volumes that the author
+    /// allows to start empty.
+    pub(super) fn change_as(
         &mut self,
+        author: &Rights,
         change: &Change,
         force: bool,
         dry_run: bool,
@@ -43,6 +53,8 @@ impl Services {
         turn: &mut Turn<'_>,
     ) -> Result<Changed, Error> {
         let mut proposal = self.propose(change, turn.now)?;
+        self.routing
+            .check_released(change, &proposal, author, turn.now.wall)?;
         let data = self.data_changes(change, &proposal, may_start_empty);
         if !dry_run {
             data.check()?;

@@ -263,12 +263,15 @@ impl Services {
     }
 
     /// Launches the missing tasks of all queued apps on `offers`. The app that has waited longest
-    /// chooses first. An app that does not fit leaves the offers to the next one.
+    /// chooses first, after those that get back what their own tasks have freed. An app that does
+    /// not fit leaves the offers to the next one.
     fn use_offers(&mut self, offers: &[Arc<Offer>], turn: &mut Turn<'_>) {
         self.tell_volumes(ToVolumes::Offers(offers), turn);
         // A reservation may have become idle.
         self.converge(turn);
-        let queue: Vec<PathId> = self.shared.queue.iter().map(|(_, id)| id.clone()).collect();
+        let mut queue: Vec<PathId> = self.shared.queue.iter().map(|(_, id)| id.clone()).collect();
+        let replacing = self.shared.pool.ready_replacements();
+        queue.sort_by_key(|id| !replacing.contains(id.as_str()));
         // Record whether there are unattached ("kept") volumes that may be deleted to free disk
         // space. Then create the spares: empty volumes that users have requested ahead of time.
         self.shared.has_kept_volumes = self.volumes.may_reclaim(self.apps_for_volumes());

@@ -43,7 +43,8 @@ impl Services {
                 dry_run,
                 rights,
             } => {
-                let changed = self.change(&change, force, dry_run, turn)?;
+                let none = BTreeSet::new();
+                let changed = self.change_as(&rights, &change, force, dry_run, &none, turn)?;
                 return Ok(self.authored(changed, &rights, dry_run, turn));
             }
             Request::StartingEmpty {
@@ -53,8 +54,7 @@ impl Services {
                 rights,
                 volumes,
             } => {
-                let changed =
-                    self.change_starting_empty(&change, force, dry_run, &volumes, turn)?;
+                let changed = self.change_as(&rights, &change, force, dry_run, &volumes, turn)?;
                 return Ok(self.authored(changed, &rights, dry_run, turn));
             }
             Request::Kill { tasks, wipe } => return self.kill(&tasks, wipe, turn),

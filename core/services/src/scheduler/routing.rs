@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 use tepui_core::ids::AgentId;
 use tepui_core::model::{HostRef, HostServices};
 use tepui_core::time::Now;
-use tepui_network::{Update, Version, View};
+use tepui_network::{Update, Version, View, Zone};
 
 pub(super) fn view<'a>(
     catalog: &'a Catalog,
@@ -152,6 +152,12 @@ impl Services {
     #[must_use]
     pub fn due_certificates(&self, now: Now) -> Vec<String> {
         self.routing.due_certificates(now, self.apps_for_routing())
+    }
+
+    /// The top-level group that owns a published domain.
+    #[must_use]
+    pub fn owner_of(&self, domain: &str) -> Option<&str> {
+        self.routing.owner_of(domain).map(Zone::as_str)
     }
 
     /// The apps that have `publish`.

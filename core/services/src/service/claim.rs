@@ -2,23 +2,31 @@
 //!
 //! An app has at most one claim, under its id. Instances with volumes cannot move, so what their
 //! reservations lack is claimed first, and on their own agents.
+//!
+//! The claim also lists the agents on which tasks have just ended, so that the master keeps their
+//! resources for the replacements.
 
 use super::crash_loop::STABLE_AFTER;
 use super::launch::Queued;
-use super::{Context, Service, Timer};
+use super::tasks::Class;
+use super::{Context, Service, Timer, spec};
+use crate::api::{KillCause, Task};
 use crate::definition::{App, Definition};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::ids::AgentId;
-use tepui_core::model::{CLAIM_AGENTS_MAX, Offer};
+use tepui_core::model::{CLAIM_AGENTS_MAX, Offer, VACANCY_MAX};
 use tepui_core::resources::Role;
-use tepui_core::time::Time;
+use tepui_core::time::{Now, Time, Wall};
 use tepui_workload::{Census, ClaimRank, ClaimTerms, Needs, Pool};
 
 const PERIOD: Duration = Duration::from_secs(1);
 const REPLACEMENTS_MAX: u32 = 5;
+
+/// For how many ended tasks of one app the master keeps the resources.
+const FREED_MAX: usize = 100;
 
 /// Limits how often a large app replaces its claim. Each replacement visits all agents of the app,
 /// so one for each launch would cost the square of its size.
@@ -41,6 +49,62 @@ impl Pace {
 }
 
 impl Service {
+    /// Notes that `task` has ended and freed its resources.
+    pub(super) fn record_freed(&mut self, task: &Task, now: Now) {
+        let is_unwanted = matches!(task.kill, Some(KillCause::Scaled | KillCause::Removed));
+        // A reservation keeps the resources by itself.
+        if is_unwanted || task.reservation.is_some() || task.definition.app.is_step() {
+            return;
+        }
+        if self.freed.len() < FREED_MAX {
+            self.freed.push((task.agent.id.clone(), now.mono));
+        }
+    }
+
+    /// Forgets the ended tasks that were replaced, or have ended too long ago.
+    pub(super) fn review_freed(&mut self, now: Now) {
+        if self.freed.is_empty() {
+            return;
+        }
+        self.freed.retain(|(_, at)| now.mono < *at + VACANCY_MAX);
+        let is_daemon = self.active.iter().any(|one| one.app.every_agent);
+        let lacking = if is_daemon {
+            self.vacancies.len()
+        } else {
+            self.wanted()
+                .saturating_sub(self.tasks.count(Class::is_instance))
+        };
+        let replaced = self.freed.len().saturating_sub(lacking.max(self.missing));
+        self.freed.drain(..replaced);
+    }
+
+    fn claim_terms(&self, since: Wall) -> ClaimTerms {
+        let rank = ClaimRank {
+            // Only the first claims of a scheduler are sent.
+            class: if self.freed.is_empty() { 1 } else { 0 },
+            since,
+        };
+        let mut terms = ClaimTerms::new(self.id.as_str(), rank);
+        terms.replaces = self.freed.iter().map(|(id, _)| id.clone()).collect();
+        terms
+    }
+
+    /// While no task may start: claims only what the ended tasks have freed, if anything.
+    pub(super) fn keep_freed(&self, definition: &Definition, cx: &mut Context<'_>) {
+        let is_paused = !self.claim_pause_left(cx.now).is_zero();
+        let shared = &mut *cx.shared;
+        let Some((_, oldest)) = self.freed.first().filter(|_| !is_paused) else {
+            return shared.pool.withdraw(self.id.as_str());
+        };
+        let timer = Timer::Claim(self.id.clone());
+        shared.timers.set(timer, *oldest + VACANCY_MAX);
+        let mut terms = self.claim_terms(cx.now.wall_at(*oldest));
+        terms.is_dormant = true;
+        let needs = spec::needs(definition, &shared.config);
+        // A count above that of the next claim would look like a launch to the master.
+        shared.pool.claim(terms, &needs, 1, &Census::default());
+    }
+
     /// Makes, changes or withdraws the claim for the missing tasks, which run `definition`. Call
     /// this only while they may start.
     pub(super) fn update_claim(&mut self, definition: &Definition, cx: &mut Context<'_>) {
@@ -59,11 +123,7 @@ impl Service {
             }
             return shared.pool.withdraw(self.id.as_str());
         }
-        let rank = ClaimRank {
-            class: 0,
-            since: queued.waiting.since(),
-        };
-        let mut terms = ClaimTerms::new(self.id.as_str(), rank);
+        let mut terms = self.claim_terms(queued.waiting.since());
         let shortfalls = self.shortfalls(queued, census, &shared.pool);
         if let Some((_, first)) = shortfalls.first() {
             let equal = shortfalls.iter().filter(|(_, more)| more == first);

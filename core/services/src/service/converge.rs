@@ -33,6 +33,7 @@ impl Service {
                 cx.shared.skip_load_balancers(task_id, cx.now);
             }
             self.missing = 0;
+            self.freed.clear();
             self.dequeue(cx.shared);
             let mut tasks = self.tasks.all().values();
             return self.action.is_some() && tasks.all(|task| is_absent_writer(task));

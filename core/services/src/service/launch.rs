@@ -65,8 +65,10 @@ impl Service {
         // The volume of an unreachable task may be offered under another agent id.
         let seeks_volume = active.app.is_resident() && self.tasks.unreachable() > 0;
         let seeks_capacity = !self.undersized_reservations().is_empty();
+        self.review_freed(cx.now);
         if self.missing == 0 && !is_every_agent && !seeks_volume && !seeks_capacity {
             self.dequeue(cx.shared);
+            self.keep_freed(active, cx);
             return;
         }
         let config = active.last_config_change_at;
@@ -106,7 +108,7 @@ impl Service {
         if can_start && !is_delayed {
             self.update_claim(active, cx);
         } else {
-            cx.shared.pool.withdraw(self.id.as_str());
+            self.keep_freed(active, cx);
         }
         // During a backoff, leave the offers to other apps, unless they are needed to keep
         // vacancies from expiring.
@@ -123,6 +125,9 @@ impl Service {
     pub(super) fn dequeue(&mut self, shared: &mut Shared) {
         if let Some(queued) = self.queued.take() {
             shared.queue.remove(&(queued.since, self.id.clone()));
+        }
+        // A claim that is made again counts as new, and would wait before it is sent.
+        if self.freed.is_empty() {
             shared.pool.withdraw(self.id.as_str());
             shared.timers.cancel(&Timer::Claim(self.id.clone()));
         }

@@ -151,6 +151,9 @@ impl Service {
         let Some(task) = self.remove_task(&status.task_id, status.state, cx) else {
             return;
         };
+        if !is_preempted {
+            self.record_freed(&task, cx.now);
+        }
         if status.reason == Some(Reason::AgentDraining) {
             // A draining agent is not offered again, so apps must not wait for it.
             cx.shared.pool.forget(&task.agent.id);

@@ -133,6 +133,9 @@ pub struct Service {
     /// The configuration of the last task that was launched with a writable named volume.
     last_writer: Option<Version>,
     completion: completion::Completion,
+    /// The agents and times at which tasks have ended that are still to be replaced, oldest first.
+    #[serde(default)]
+    freed: Vec<(AgentId, Time)>,
 }
 
 impl Service {
@@ -168,6 +171,7 @@ impl Service {
             mounting: mounts::Mounting::default(),
             last_writer: None,
             completion: completion::Completion::default(),
+            freed: Vec::new(),
         }
     }
 

@@ -24,6 +24,9 @@ pub const CLAIM_NAME_MAX: usize = 512;
 /// The longest time for which a claim gathers capacity. A longer [`Claim::hold_for`] is reduced.
 pub const HOLD_FOR_MAX: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
+/// The longest time for which the resources of an ended task are kept for its replacement.
+pub const VACANCY_MAX: Duration = Duration::from_secs(5 * 60);
+
 /// Waiting work of a framework: `count` equal parts, each on one agent.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Claim {
@@ -53,6 +56,14 @@ pub struct Claim {
     /// How long the master may gather capacity, from the start of the hold. `None` applies the
     /// master's hold timeout.
     pub hold_for: Option<Duration>,
+    /// The agents on which tasks have ended that this work replaces. If the framework runs apps,
+    /// the master keeps their resources from other work.
+    #[serde(default)]
+    pub replaces: Vec<AgentId>,
+    /// Whether the work cannot start yet. Such a claim only keeps the resources of
+    /// [`Claim::replaces`], and is not listed.
+    #[serde(default)]
+    pub is_dormant: bool,
 }
 
 /// Why a claim is invalid.
@@ -89,6 +100,8 @@ impl Claim {
             ports: Vec::new(),
             unreserved_only: false,
             hold_for: None,
+            replaces: Vec::new(),
+            is_dormant: false,
         }
     }
 
@@ -115,6 +128,7 @@ impl Claim {
             (gang as usize, "parts that must start together"),
             (rules + self.agents.len(), "rules"),
             (self.only.len().max(self.avoid.len()), "agents in a list"),
+            (self.replaces.len(), "agents with ended tasks"),
             (self.ports.len(), "ports"),
             (self.amounts.rest().len(), "resources"),
         ];

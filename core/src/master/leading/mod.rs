@@ -120,6 +120,8 @@ enum Timer {
     Duplicates,
     /// Claims are planned, and their overdue holds end.
     Claims,
+    /// The resources of ended tasks that no replacement needs become free.
+    Vacancies,
 }
 
 /// The state of a leading master. It exists only while the master leads.
@@ -354,6 +356,7 @@ impl Leading {
                 Timer::Maintenance => self.ask_to_leave(out),
                 Timer::Duplicates => self.expire_duplicates(out),
                 Timer::Claims => self.on_claims_due(out),
+                Timer::Vacancies => self.review_vacancies(out.now.mono),
             }
         }
     }

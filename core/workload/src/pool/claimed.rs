@@ -40,6 +40,12 @@ pub struct ClaimTerms {
     pub only: Vec<AgentId>,
     /// Agents that must not be used.
     pub avoid: Vec<AgentId>,
+    /// See [`Claim::replaces`].
+    #[serde(default)]
+    pub replaces: Vec<AgentId>,
+    /// See [`Claim::is_dormant`].
+    #[serde(default)]
+    pub is_dormant: bool,
 }
 
 impl ClaimTerms {
@@ -53,6 +59,8 @@ impl ClaimTerms {
             hold_for: None,
             only: Vec::new(),
             avoid: Vec::new(),
+            replaces: Vec::new(),
+            is_dormant: false,
         }
     }
 }
@@ -156,6 +164,8 @@ impl Claimed {
         claim.count = self.count;
         claim.together = self.terms.together;
         claim.hold_for = self.terms.hold_for;
+        claim.replaces.clone_from(&self.terms.replaces);
+        claim.is_dormant = self.terms.is_dormant;
         claim.per_agent_max = reach.per_agent_max;
         claim.ports = self.needs.fixed_ports().collect();
         claim.unreserved_only = self.needs.is_unreserved_only(&claim.role);

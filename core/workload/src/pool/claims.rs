@@ -332,6 +332,19 @@ impl Pool {
         status.is_some_and(|status| status.holds.iter().any(|hold| hold.is_complete))
     }
 
+    /// The names of the claims that replace ended tasks, and for which the master has gathered
+    /// enough. Their work must be placed first, or earlier work could take that capacity.
+    #[must_use]
+    pub fn ready_replacements(&self) -> BTreeSet<&str> {
+        let replacing = self
+            .claims
+            .sent
+            .iter()
+            .filter(|one| !one.replaces.is_empty());
+        let names = replacing.map(|claim| claim.name.as_str());
+        names.filter(|name| self.has_complete_hold(name)).collect()
+    }
+
     /// Removes the capacity that is held for the claim with this name from the offers of this step,
     /// so that work which is placed later cannot use it.
     pub fn keep_held(&mut self, name: &str) {

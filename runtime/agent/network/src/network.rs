@@ -6,12 +6,12 @@ use crate::{CNI_NAME, Problem, flows, monotonic_now};
 use parking_lot::Mutex;
 use serde_json::json;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
+use std::{fmt, fs};
 use tepui_isolation::network::Children;
 use tepui_network::host::{Setup, Status, TICK};
 use tepui_network::{Update, Zone};
@@ -120,6 +120,23 @@ impl HostNetwork {
     /// [`Status::problem`], and is retried. A view without settings removes the network.
     pub fn apply(&self, update: &Update) {
         self.shared.change(|setup| setup.apply(update));
+    }
+
+    /// How many addresses of the host's subnet are leased to containers.
+    #[must_use]
+    pub fn leases(&self) -> usize {
+        let Ok(layout) = self.shared.host.lock().setup.usable_layout() else {
+            return 0;
+        };
+        // The plugin `host-local` names one file after each leased address.
+        let files = fs::read_dir(self.state_dir.join("leases").join(CNI_NAME));
+        let names = files
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|file| file.file_name());
+        let addresses = names.filter_map(|name| name.to_str()?.parse::<Ipv4Addr>().ok());
+        addresses.filter(|one| layout.own.contains(*one)).count()
     }
 
     /// The CNI configuration list for a new container, as JSON.

@@ -7,7 +7,7 @@ use crate::text::{counted, resources};
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::cell::OnceCell;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use tepui_core::model::ClaimState;
 use tepui_core::placement::is_marked;
@@ -121,7 +121,7 @@ impl<'a> ClaimDescriber<'a> {
     ) -> Option<Cause> {
         let mut sum = Amounts::ZERO;
         let mut agents = 0;
-        let mut holder: Option<&Claim> = None;
+        let mut holders = BTreeMap::new();
         for agent in self.held_agents() {
             if wanted.is_some_and(|wanted| !wanted.without(&agent.unused).is_zero()) {
                 continue;
@@ -134,15 +134,24 @@ impl<'a> ClaimDescriber<'a> {
             }
             sum += held;
             agents += 1;
-            let others = agent.claims.iter().copied().filter(|claim| !is_own(claim));
-            holder = others.chain(holder).min_by_key(|claim| claim.since);
+            let others = agent.claims.iter().copied();
+            let others = others.filter(|claim| !is_own(claim) && !claim.held.is_zero());
+            holders.extend(others.map(|claim| ((&claim.framework_id, &claim.name), claim)));
         }
         if agents == 0 {
             return None;
         }
-        // A caller with limited permissions may not see the claim.
-        let name = holder.map(|claim| start(&claim.name, NAME_BYTES_MAX));
-        let example = name.map_or_else(String::new, |name| format!(", such as {name}"));
+        // A caller with limited permissions may see only claims that hold little of it.
+        let unexplained = holders
+            .values()
+            .fold(sum, |rest, claim| rest.without(&claim.held));
+        let holder = holders.values().min_by_key(|claim| claim.since);
+        let example = match holder {
+            Some(claim) if unexplained.is_zero() => {
+                format!(", such as {}", start(&claim.name, NAME_BYTES_MAX))
+            }
+            _ => String::new(),
+        };
         Some(Cause {
             id: String::from("H2"),
             stops: Stops::Some,

@@ -1,7 +1,7 @@
 //! Explains why a domain is not served, or has no certificate.
 
 use super::Ingress;
-use crate::api::{RoutingAlert, RoutingAlertKind, Validity};
+use crate::api::{RoutingAlert, RoutingAlertKind, ServedCertificate, Validity};
 use crate::definition::{App, PathId, Tls, Version};
 use crate::routing::network::POLLING;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -25,7 +25,7 @@ fn alert(kind: RoutingAlertKind, app: Option<&PathId>, text: String) -> RoutingA
 }
 
 /// Formats a time in UTC, without fractions of a second.
-fn time(at: Wall) -> String {
+pub fn time(at: Wall) -> String {
     let text = format!("{}", Version(Wall(at.0 - at.0.rem_euclid(1_000))));
     text.replace(".000", "")
 }
@@ -96,6 +96,8 @@ impl Ingress {
                     && let Some(text) = expiry(&served.domain, served.validity, now)
                     // `app_alerts` covers automatic certificates.
                     && self.domains.tls(&served.domain) != Tls::Automatic
+                    // A load balancer may still serve the certificate of a removed domain.
+                    && !self.was_automatic(served)
                 {
                     expiring.insert((&served.app, text));
                 }
@@ -119,6 +121,12 @@ impl Ingress {
             alerts.push(alert(RoutingAlertKind::Certificate, Some(app), text));
         }
         alerts
+    }
+
+    /// Whether the certificate is one that the cluster has ordered.
+    fn was_automatic(&self, served: &ServedCertificate) -> bool {
+        let order = self.orders.get(&served.domain);
+        order.is_some_and(|order| order.validity == Some(served.validity))
     }
 
     /// The problems with an app's `publish` that the scheduler finds itself.
@@ -156,7 +164,8 @@ impl Ingress {
             return expiry.map(|text| format!("{text} Run `tepui acme enable` to renew it."));
         }
         let Some(error) = &order.error else {
-            return expiry;
+            let advice = format!("Run `tepui acme retry {domain}` to renew it now.");
+            return expiry.map(|text| format!("{text} {advice}"));
         };
         let state = match (expiry, order.validity) {
             (Some(text), _) => format!("{text} Its renewal fails"),

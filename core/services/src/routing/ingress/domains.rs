@@ -267,6 +267,18 @@ impl Domains {
         publications_in(changes).map(Publication::name).collect()
     }
 
+    /// The owner of each published name that these changes involve.
+    pub fn owners_in(&self, changes: &[AppDifference]) -> Vec<(String, Zone)> {
+        let names = Domains::names_in(changes).into_iter();
+        let owned = names.filter_map(|name| Some((self.names.get(&name)?.owner.clone(), name)));
+        owned.map(|(owner, name)| (name, owner)).collect()
+    }
+
+    /// Whether an app publishes exactly this name.
+    pub fn has(&self, name: &str) -> bool {
+        self.names.contains_key(name)
+    }
+
     /// Applies changes of apps, and stores the owners.
     pub fn apply(&mut self, changes: &[AppDifference], writes: &mut Writes) -> Reach {
         let names = Domains::names_in(changes);

@@ -5,7 +5,9 @@ mod certificates;
 mod domains;
 mod labels;
 mod ports;
+mod released;
 
+pub use alerts::time;
 pub use domains::{Domains, Reach, wildcard_of};
 pub use labels::Labelled;
 pub use ports::{InvalidPortList, PortList};
@@ -20,6 +22,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::IpAddr;
+use released::Released;
 use serde::{Deserialize, Serialize};
 use tepui_core::model::{BalancerHost, HostRef, HostServices};
 use tepui_core::scheduler::replicated::Entries;
@@ -37,6 +40,8 @@ const NOTES_MAX: usize = 10;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Ingress {
     pub domains: Domains,
+    #[serde(default)]
+    pub released: Released,
     host_services: HostServices,
     acme: Option<Acme>,
     /// The directory of the CA that was configured last, even if ACME is disabled now.
@@ -58,6 +63,7 @@ pub fn trace(tracer: &mut tepui_schema::Tracer) {
     tracer.trace::<String>(ACME_DIRECTORY);
     tracer.trace::<CertificateOrder>(CERTIFICATE);
     tracer.trace::<tepui_network::Zone>(keys::DOMAIN);
+    tracer.trace::<released::ReleasedName>(keys::RELEASED_DOMAIN);
 }
 
 /// Checks the settings that the host passes to HAProxy.
@@ -102,6 +108,7 @@ impl Ingress {
         let apps = Vec::from_iter(apps);
         let mut ingress = Ingress {
             domains: Domains::restore(entries, apps.iter().copied())?,
+            released: Released::restore(entries)?,
             labelled: Labelled::of(apps.into_iter()),
             ..Ingress::default()
         };
@@ -140,13 +147,14 @@ impl Ingress {
     pub fn lasting_state(&self) -> String {
         let Ingress {
             domains,
+            released,
             host_services,
             acme,
             acme_directory,
             orders,
             ..
         } = self;
-        format!("{domains:?} {host_services:?} {acme:?} {acme_directory:?} {orders:?}")
+        format!("{domains:?} {released:?} {host_services:?} {acme:?} {acme_directory:?} {orders:?}")
     }
 
     pub fn host_services(&self) -> &HostServices {

@@ -185,6 +185,7 @@ impl Leading {
                 }
                 None => {
                     let mut standing = Standing::new(framework, claim, out.now);
+                    standing.is_of_app = self.is_long_running(framework);
                     if let Some(ended) = self.claims.backoffs.get_mut(&framework)
                         && let Some(backoff) = ended.remove(&standing.shape())
                     {
@@ -237,6 +238,7 @@ impl Leading {
     /// Ends all claims of a framework whose subscription ends.
     pub(in super::super) fn end_claims(&mut self, framework: FrameworkIndex) {
         self.claims.backoffs.remove(&framework);
+        self.end_vacancies(|vacancy| vacancy.framework == framework);
         for key in self.claims.keys_of(framework).to_vec() {
             self.end_claim(key);
         }
@@ -244,8 +246,9 @@ impl Leading {
 
     /// Call this when a framework's description has changed. Ends its claims in roles that it left.
     pub(in super::super) fn revise_claims(&mut self, framework: FrameworkIndex) {
+        let roles = self.frameworks[framework].info.roles.clone();
+        self.end_vacancies(|it| it.framework == framework && !roles.contains(&it.role));
         for key in self.claims.keys_of(framework).to_vec() {
-            let roles = &self.frameworks[framework].info.roles;
             if !roles.contains(&self.claims[key].claim.role) {
                 self.end_claim(key);
             }

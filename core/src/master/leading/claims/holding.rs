@@ -70,7 +70,9 @@ impl Leading {
         let others: Vec<Key> = others.map(|(other, _)| other).collect();
         for other in others {
             let held = self.claims.hold(other, agent).expect("listed above");
-            if self.claims.yields_to(other, held, key) && self.helps(key, agent, &held.resources) {
+            if self.claims.yields_to_hold(other, held, key, agent)
+                && self.helps(key, agent, &held.resources)
+            {
                 self.release_held(other, agent);
                 self.take_free(key, agent);
             }
@@ -96,7 +98,8 @@ impl Leading {
         let offered = &self.offers[number];
         let mut holds = self.claims.holds_on(offered.agent);
         if holds.any(|(other, held)| {
-            held.offer == Some(number) && !self.claims.yields_to(other, held, key)
+            held.offer == Some(number)
+                && !self.claims.yields_to_hold(other, held, key, offered.agent)
         }) {
             return false;
         }
@@ -132,7 +135,7 @@ impl Leading {
         capped(&wanted, &surplus)
     }
 
-    fn take_free(&mut self, key: Key, agent: AgentIndex) {
+    pub(super) fn take_free(&mut self, key: Key, agent: AgentIndex) {
         let mut wanted = self.wanted(key, agent);
         let standing = &self.claims[key];
         let Some(free) = self.allocation.free(agent) else {
@@ -188,8 +191,9 @@ impl Leading {
         self.time_holds(key, self.allocation.now());
     }
 
-    /// Ends all holds on an agent. Their claims are planned again.
+    /// Ends all holds and vacancies on an agent. Their claims are planned again.
     pub(in super::super) fn end_holds_on(&mut self, agent: AgentIndex) {
+        self.end_vacancies_on(agent, &|_| true);
         for key in Vec::from_iter(self.claims.holds_on(agent).map(|(key, _)| key)) {
             self.end_hold(key, agent);
             self.claims.standing_mut(key).answer = Answer::NotAsked;
@@ -198,6 +202,10 @@ impl Leading {
 
     /// Releases what is held of a resource whose limit the claim's role exceeds.
     pub(in super::super) fn release_beyond_limits(&mut self) {
+        let beyond = self.allocation.allocator().beyond_limits();
+        for role in Vec::from_iter(beyond.map(|(role, _)| role.clone())) {
+            self.end_vacancies(|vacancy| role.covers(&vacancy.role));
+        }
         let allocator = self.allocation.allocator();
         let mut releasing = Vec::new();
         for (role, limits) in allocator.beyond_limits() {

@@ -1,6 +1,7 @@
 //! The invariants of claims.
 
 use super::super::{Leading, Timer};
+use super::vacancies::Vacancy;
 use alloc::format;
 use alloc::string::String;
 
@@ -46,6 +47,18 @@ pub(in super::super) fn holds_are_sound(leading: &Leading) -> Result<(), String>
             continue;
         };
         return Err(format!("a hold of '{}' {flaw}", claim.name));
+    }
+    for (agent, vacancies) in &claims.vacancies {
+        let is_subscribed = |vacancy: &Vacancy| {
+            let framework = leading.frameworks.get(vacancy.framework);
+            framework.is_some_and(|it| it.peer.is_some())
+        };
+        if !allocator.is_agent_active(*agent)
+            || !vacancies.iter().all(is_subscribed)
+            || leading.timers.at(&Timer::Vacancies).is_none()
+        {
+            return Err("a vacancy can neither be used nor end".into());
+        }
     }
     for (role, limits) in allocator.beyond_limits() {
         let consumed = allocator.consumed(role);

@@ -8,7 +8,7 @@ use super::survey::Survey;
 use super::victims::Groups;
 use crate::master::arena::AgentIndex;
 use crate::model::{ClaimState, HOLD_FOR_MAX};
-use crate::placement::{self, Need, parts_guaranteed, parts_within, reduced, slack};
+use crate::placement::{self, Choice, Need, parts_guaranteed, parts_within, reduced, slack};
 use crate::resources::{Quantities, Role};
 use crate::time::Time;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -222,6 +222,7 @@ impl Leading {
             };
             plan
         } else if self.can_ever_fit(key, &mut visits) {
+            self.take_vacancies(key);
             self.make_plan(key, &mut visits, draft, now)
         } else if self.agents.len() == 0 || !self.agents.recovered().is_empty() {
             Plan::nothing(ClaimState::Waiting, None)
@@ -241,6 +242,9 @@ impl Leading {
         let standing = &self.claims[key];
         if self.is_denied(standing.framework, &standing.claim.role) {
             return Some(Plan::nothing(ClaimState::Denied, None));
+        }
+        if standing.claim.is_dormant {
+            return Some(Plan::nothing(ClaimState::Pending, None));
         }
         let start = standing.since.mono + CLAIM_DELAY;
         if now < start {
@@ -300,7 +304,8 @@ impl Leading {
 
     fn make_plan(&mut self, key: Key, visits: &mut usize, draft: &mut Draft, now: Time) -> Plan {
         let can_gather = self.gather_limit(key).is_some();
-        if !can_gather && self.operator.state().preemptible.is_empty() {
+        let can_hold = can_gather || self.may_take_held(key);
+        if !can_hold && self.operator.state().preemptible.is_empty() {
             return Plan::nothing(ClaimState::Waiting, None);
         }
         let usage = self.guaranteed_usage();
@@ -310,7 +315,7 @@ impl Leading {
             return Plan::nothing(ClaimState::OverQuota, Some(now + POLL));
         };
         let fair_at = self.fair_turn(key, now);
-        if need.preempt_max == 0 && (!can_gather || fair_at.is_some()) {
+        if need.preempt_max == 0 && (!can_hold || fair_at.is_some()) {
             return Plan::nothing(ClaimState::Waiting, fair_at);
         }
         let mut survey = Survey::new(self, key, &usage, now);
@@ -318,14 +323,19 @@ impl Leading {
         need.fruitless_max = FRUITLESS_MAX;
         let mut candidates = BTreeMap::new();
         let mut groups = Groups::new();
-        let choice = placement::choose(&need, &survey.sites, |site| {
-            let agent = survey.agents[site];
-            *visits += self.tasks.on_agent(agent).len();
-            let found = self.candidates_on(agent, &self.claims[key].claim.role, &mut groups);
-            let victims = found.iter().map(|it| it.victim.clone()).collect();
-            candidates.insert(site, found);
-            victims
-        });
+        let choice = self
+            .harmless_choice(&need, &survey, visits)
+            .unwrap_or_else(|| {
+                placement::choose(&need, &survey.sites, |site| {
+                    let agent = survey.agents[site];
+                    *visits += self.tasks.on_agent(agent).len();
+                    let found =
+                        self.candidates_on(agent, &self.claims[key].claim.role, &mut groups);
+                    let victims = found.iter().map(|it| it.victim.clone()).collect();
+                    candidates.insert(site, found);
+                    victims
+                })
+            });
         *visits += self.agents.len();
         let mut plan = Plan::nothing(ClaimState::Waiting, None);
         let fruitless = &mut self.claims.standing_mut(key).fruitless;
@@ -374,6 +384,22 @@ impl Leading {
             }
         }
         plan
+    }
+
+    /// Places all parts without victims, and without keeping a gang from ever starting.
+    fn harmless_choice(&self, need: &Need, survey: &Survey, visits: &mut usize) -> Option<Choice> {
+        let sites = survey.harmless_sites(self, visits)?;
+        let need = Need {
+            preempt_max: 0,
+            ..need.clone()
+        };
+        let choice = placement::choose(&need, &sites, |_| Vec::new());
+        (choice.parts() == need.count).then_some(choice)
+    }
+
+    /// Whether an app's claim can get capacity that no ordinary offer would contain.
+    fn may_take_held(&self, key: Key) -> bool {
+        self.claims[key].is_of_app && self.claims.held_agents() > 0
     }
 
     /// For how long the claim may gather capacity; `None` if it may not.

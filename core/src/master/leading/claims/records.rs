@@ -1,6 +1,7 @@
 //! The leader's records of all claims, holds and victims.
 
 use super::standing::{Backoff, Held, Key, Rank, Shape, Standing};
+use super::vacancies::Vacancy;
 use crate::ids::ExecutorId;
 use crate::master::arena::{AgentIndex, FrameworkIndex, TaskIndex};
 use crate::model::ClaimStatus;
@@ -74,6 +75,9 @@ pub struct Claims {
     pub(super) review_after: Time,
     /// A preemption that broke the rules. It would be a bug, which an invariant reports.
     pub(super) breach: Option<String>,
+    /// No list is empty.
+    #[serde(default)]
+    pub(super) vacancies: BTreeMap<AgentIndex, Vec<Vacancy>>,
 }
 
 impl Claims {
@@ -127,11 +131,13 @@ impl Claims {
         self.holds.get(&agent)?.get(&key)
     }
 
-    /// The resources that are held on an agent, and are not in an offer.
+    /// The resources that are held on an agent and are not in an offer, with its vacancies.
     pub fn held_on(&self, agent: AgentIndex) -> Resources {
         let mut sum = Resources::EMPTY;
-        for (_, held) in self.holds_on(agent) {
-            let more = sum.checked_add(&held.resources);
+        let held = self.holds_on(agent).map(|(_, held)| &held.resources);
+        let vacancies = self.vacancies.get(&agent).into_iter().flatten();
+        for resources in held.chain(vacancies.map(|vacancy| &vacancy.resources)) {
+            let more = sum.checked_add(resources);
             sum = more.expect("both are parts of one agent");
         }
         sum
@@ -166,6 +172,13 @@ impl Claims {
     /// Whether the claim `taker` may take what `held`, a hold of the claim `key`, has.
     pub fn yields_to(&self, key: Key, held: &Held, taker: Key) -> bool {
         !held.is_firm && self[key].rank > self[taker].rank
+    }
+
+    /// Whether the hold of the claim `taker` on an agent may take what `held` has there.
+    pub fn yields_to_hold(&self, key: Key, held: &Held, taker: Key, agent: AgentIndex) -> bool {
+        let is_firm = self.hold(taker, agent).is_some_and(|own| own.is_firm);
+        let is_idle = key != taker && !held.is_firm;
+        self.yields_to(key, held, taker) || (is_idle && is_firm && self[taker].is_of_app)
     }
 
     /// Whether the offer contains held resources.

@@ -95,6 +95,10 @@ pub struct Standing {
     wasted: u32,
     /// The state in the last notice.
     pub noticed: ClaimState,
+    /// Whether the framework runs apps. A part that fits at once may then take from gathering holds
+    /// of any rank.
+    #[serde(default)]
+    pub is_of_app: bool,
 }
 
 impl Standing {
@@ -128,6 +132,7 @@ impl Standing {
             failures: 0,
             wasted: 0,
             noticed: ClaimState::Pending,
+            is_of_app: false,
         }
     }
 

@@ -1,7 +1,7 @@
 //! Reads what the agents could give to one claim.
 
 use super::super::Leading;
-use super::standing::{Key, Standing};
+use super::standing::{Held, Key, Standing};
 use crate::ids::AgentId;
 use crate::master::arena::{AgentIndex, FrameworkIndex};
 use crate::model::Limits;
@@ -150,6 +150,33 @@ impl Survey {
         survey
     }
 
+    /// The sites without the capacity that other claims need in order to ever complete their holds.
+    /// `None` if that makes no difference.
+    pub fn harmless_sites(&self, leading: &Leading, visits: &mut usize) -> Option<Vec<Site>> {
+        let standing = &leading.claims[self.key];
+        if !standing.is_of_app {
+            return None;
+        }
+        let mut harmless = None;
+        for (index, (agent, site)) in self.agents.iter().zip(&self.sites).enumerate() {
+            let amounts = &standing.claim.amounts;
+            let mut holds = leading.claims.holds_on(*agent);
+            if !site.available.contains(amounts)
+                || !holds.any(|(other, held)| other != self.key && !held.is_firm)
+            {
+                continue;
+            }
+            *visits += leading.tasks.on_agent(*agent).len();
+            let parts = leading.parts_in_the_end(self.key, *agent, |_, _| true);
+            let parts = parts.max(site.kept);
+            if parts < parts_in(&site.available, amounts) {
+                let sites: &mut Vec<Site> = harmless.get_or_insert_with(|| self.sites.clone());
+                sites[index].available = amounts_of(parts, amounts);
+            }
+        }
+        harmless
+    }
+
     pub fn exclude(&mut self, site: usize) {
         self.excluded.insert(site);
     }
@@ -190,7 +217,9 @@ impl Survey {
             let agent = self.agents[site];
             let capacity = *capacities.entry(site).or_insert_with(|| {
                 *visits += leading.tasks.on_agent(agent).len();
-                leading.parts_in_the_end(self.key, agent)
+                let goes_first =
+                    |other, held: &Held| !leading.claims.yields_to(other, held, self.key);
+                leading.parts_in_the_end(self.key, agent, goes_first)
             });
             let parts = chosen.get(&agent).copied().unwrap_or(0);
             if parts < capacity {
@@ -207,7 +236,7 @@ impl Survey {
 }
 
 impl Leading {
-    fn is_long_running(&self, framework: FrameworkIndex) -> bool {
+    pub(super) fn is_long_running(&self, framework: FrameworkIndex) -> bool {
         let framework = self.frameworks.get(framework);
         framework.is_some_and(|framework| framework.info.capabilities.long_running)
     }
@@ -250,7 +279,8 @@ impl Leading {
         let mut taken = Quantities::ZERO;
         for (other, held) in self.claims.holds_on(agent) {
             standing.add_usable(&mut sum, &held.resources);
-            if other == key || self.claims.yields_to(other, held, key) {
+            let is_idle = standing.is_of_app && !held.is_firm;
+            if other == key || is_idle || self.claims.yields_to(other, held, key) {
                 continue;
             }
             if held.is_firm {
@@ -291,9 +321,14 @@ impl Leading {
         })
     }
 
-    /// How many parts fit on an agent once all tasks have ended that ever do, beside the claims
+    /// How many parts fit on an agent once all tasks have ended that ever do, beside the holds
     /// that go first.
-    fn parts_in_the_end(&self, key: Key, index: AgentIndex) -> u32 {
+    fn parts_in_the_end(
+        &self,
+        key: Key,
+        index: AgentIndex,
+        goes_first: impl Fn(Key, &Held) -> bool,
+    ) -> u32 {
         let standing = &self.claims[key];
         let agent = &self.agents[index];
         let mut taken = Quantities::ZERO;
@@ -311,7 +346,7 @@ impl Leading {
             }
         }
         for (other, held) in self.claims.holds_on(index) {
-            if other != key && !self.claims.yields_to(other, held, key) {
+            if other != key && goes_first(other, held) {
                 taken.add(&held.needed);
             }
         }

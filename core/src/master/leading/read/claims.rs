@@ -32,6 +32,9 @@ pub struct ClaimView {
     pub victims: Vec<VictimView>,
     /// The resources that are held, and are not in an offer.
     pub held: Vec<(AgentId, Resources)>,
+    /// The agents on which the claim only gathers, so that an app may take what it holds there.
+    #[serde(default)]
+    pub gathering: Vec<AgentId>,
 }
 
 /// A task that is being stopped for a claim.
@@ -72,6 +75,7 @@ impl Leading {
     pub(super) fn claims_at(&self, now: Time) -> Vec<ClaimView> {
         let mut victims = self.victims_by_claim(now);
         let mut claims = Vec::from_iter(self.claims.iter());
+        claims.retain(|(_, standing)| !standing.claim.is_dormant);
         claims.sort_by_key(|(_, standing)| standing.rank);
         let views = claims.into_iter().map(|(key, standing)| {
             let framework = &self.frameworks[standing.framework];
@@ -83,7 +87,11 @@ impl Leading {
                 agent_id: task.info.agent_id.clone(),
             }));
             let mut held = Vec::new();
+            let mut gathering = Vec::new();
             for (agent, hold) in self.claims.holds_of(key) {
+                if !hold.is_firm {
+                    gathering.push(self.agents[agent].id.clone());
+                }
                 if !hold.resources.is_empty() {
                     held.push((self.agents[agent].id.clone(), hold.resources.clone()));
                 }
@@ -96,6 +104,7 @@ impl Leading {
                 since: standing.since.wall,
                 victims,
                 held,
+                gathering,
             }
         });
         views.collect()

@@ -97,7 +97,11 @@ impl Leading {
                 // The status is older than `latest`, so its reason belongs to an earlier state.
                 None
             };
+            let was_charged = self.tasks[task].charged;
             self.set_state(task, latest, reason, out);
+            if was_charged && !self.tasks[task].charged {
+                self.keep_vacancy(task, out.now.mono);
+            }
         } else if from != latest {
             out.probe(Probe::UpdateNotLegal);
         }

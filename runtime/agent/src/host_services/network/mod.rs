@@ -143,6 +143,7 @@ impl ClusterNetwork {
             public_key: kernel.public_key(),
             status: kernel.status(),
             name_server_problem: state.name_server.problem(),
+            leases: kernel.leases(),
         });
         // `HostNetwork` logs its own problems.
         let is_logged = (observed.as_ref()).is_some_and(|one| one.status.problem.is_some());

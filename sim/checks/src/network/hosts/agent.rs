@@ -274,6 +274,7 @@ impl Host {
                 public_key: self.public_key.clone(),
                 status,
                 name_server_problem,
+                leases: 0,
             }
         });
         agent.follower.report(observed).into_poll(Identity {

@@ -9,6 +9,7 @@ use crate::service::named_needs;
 use alloc::collections::BTreeSet;
 use alloc::vec;
 use alloc::vec::Vec;
+use tepui_core::access::Rights;
 use tepui_core::ids::AgentId;
 use tepui_core::resources::{Role, Scalar};
 use tepui_core::time::Now;
@@ -25,7 +26,7 @@ impl Services {
         let step = &mut Writes::default();
         let turn = &mut Turn { now, step };
         let unconfirmed = after.change(change, true, true, turn)?.data.unconfirmed;
-        let changed = after.change_starting_empty(change, true, false, &unconfirmed, turn)?;
+        let changed = after.change_as(&Rights::all(), change, true, false, &unconfirmed, turn)?;
         for volume in &changed.volumes {
             after.converge_volume(&volume.id, turn);
         }
