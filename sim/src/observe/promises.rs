@@ -19,7 +19,6 @@ use tepui_core::time::{Now, Time};
 /// the leader has accepted it.
 #[derive(Debug)]
 struct RoleChange {
-    peer: Peer,
     id: CallId,
     framework: Option<FrameworkId>,
     call: Call,
@@ -29,7 +28,9 @@ struct RoleChange {
 /// and its reports of drained agents.
 #[derive(Debug, Default)]
 pub(super) struct Promises {
-    asked: Option<RoleChange>,
+    /// The calls without a reply, by the slot of the master and the connection. A subscription can
+    /// wait for the registry, while the leader handles other calls.
+    asked: FxHashMap<(usize, Peer), Vec<RoleChange>>,
     /// Agents that were reported as drained while the current input was handled. They are checked
     /// once the input is complete.
     drained: Vec<AgentId>,
@@ -48,12 +49,17 @@ impl Observer {
             message.call,
             Call::Subscribe { .. } | Call::Suppress { .. } | Call::Revive { .. }
         );
-        self.promises.asked = is_wish.then(|| RoleChange {
-            peer,
-            id: message.id,
-            framework: message.framework_id.clone(),
-            call: message.call.clone(),
-        });
+        // An earlier process of this master may have left a call with the same id unanswered.
+        self.promises.take_asked(node, peer, message.id);
+        // A call without an id gets no reply.
+        if is_wish && message.id.0 != 0 {
+            let asked = self.promises.asked.entry((node.slot(), peer));
+            asked.or_default().push(RoleChange {
+                id: message.id,
+                framework: message.framework_id.clone(),
+                call: message.call.clone(),
+            });
+        }
     }
 
     /// Called when a leader sends a message to a scheduler. `now` is the time on the leader's
@@ -87,14 +93,15 @@ impl Observer {
             }
             ToScheduler::Event(Event::Subscribed { framework_id, .. }) => {
                 self.offers.on_subscribed(master, framework_id);
-                if let Some(asked) = self.promises.asked.as_mut() {
+                let open = self.promises.asked.get_mut(&(master, peer));
+                for asked in open.into_iter().flatten() {
                     asked.framework.get_or_insert_with(|| framework_id.clone());
                 }
                 self.membership.on_subscribed(framework_id)
             }
-            ToScheduler::Reply { id, result: Ok(()) } => {
-                let asked = self.promises.asked.take();
-                if let Some(asked) = asked.filter(|asked| asked.peer == peer && asked.id == *id)
+            ToScheduler::Reply { id, result } => {
+                if let Some(asked) = self.promises.take_asked(node, peer, *id)
+                    && result.is_ok()
                     && let Some(framework) = &asked.framework
                 {
                     self.offers.on_roles_changed(master, framework, &asked.call);
@@ -236,6 +243,16 @@ impl Observer {
 }
 
 impl Promises {
+    fn take_asked(&mut self, master: NodeIndex, peer: Peer, id: CallId) -> Option<RoleChange> {
+        let key = (master.slot(), peer);
+        let open = self.asked.get_mut(&key)?;
+        let asked = open.remove(open.iter().position(|asked| asked.id == id)?);
+        if open.is_empty() {
+            self.asked.remove(&key);
+        }
+        Some(asked)
+    }
+
     /// Checks that no task runs on an agent that was reported as drained. The check is skipped if
     /// another agent on the same host is registered, because the processes may belong to that other
     /// agent.
