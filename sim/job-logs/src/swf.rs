@@ -3,6 +3,7 @@
 
 use flate2::read::MultiGzDecoder;
 use serde::Serialize;
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, Read};
@@ -11,6 +12,8 @@ use tepui_documents::SyntaxError;
 
 /// The largest log, after decompression.
 const BYTES_MAX: u64 = 1 << 30;
+/// How much of a file is checked before the rest is read.
+const BEGINNING_BYTES: u64 = 1 << 20;
 /// The longest time from the first submission to the last, and the longest run time.
 const SPAN_MAX_S: u64 = 20 * 366 * 24 * 3600;
 const FIELDS: usize = 18;
@@ -71,6 +74,11 @@ pub enum ReadError {
     #[error("the log is larger than 1 GiB: split it")]
     TooLarge,
     #[error(
+        "the first MiB has no line break. A log in the Standard Workload Format has one job on \
+         each line"
+    )]
+    NoLines,
+    #[error(
         "line {line} has {found} of the {FIELDS} fields of the Standard Workload Format. Separate \
          them by spaces, and begin comments with ';'"
     )]
@@ -93,16 +101,19 @@ impl Log {
     /// # Errors
     /// If the file cannot be read, or is not a log with at least one complete job.
     pub fn read(path: &Path) -> Result<Log, ReadError> {
-        let mut bytes = read_bounded(File::open(path)?)?;
-        if bytes.starts_with(&[0x1f, 0x8b]) {
-            bytes = read_bounded(MultiGzDecoder::new(bytes.as_slice()))?;
-        }
-        match tepui_documents::text(&bytes) {
-            Ok(text) => Log::parse(&text),
-            // Headers have names of people, in any encoding. Jobs have only digits.
-            Err(SyntaxError::NotUtf8 { .. }) => Log::parse(&String::from_utf8_lossy(&bytes)),
-            Err(error) => Err(error.into()),
-        }
+        Log::from_reader(File::open(path)?)
+    }
+
+    pub(crate) fn from_reader(mut reader: impl Read) -> Result<Log, ReadError> {
+        let mut magic = Vec::new();
+        reader.by_ref().take(2).read_to_end(&mut magic)?;
+        let mut whole = magic.as_slice().chain(reader);
+        let bytes = if magic == [0x1f, 0x8b] {
+            read_bounded(&mut MultiGzDecoder::new(whole))?
+        } else {
+            read_bounded(&mut whole)?
+        };
+        Log::parse(&decode(&bytes)?)
     }
 
     pub(crate) fn parse(text: &str) -> Result<Log, ReadError> {
@@ -214,9 +225,35 @@ impl Suspended {
     }
 }
 
-fn read_bounded(reader: impl Read) -> Result<Vec<u8>, ReadError> {
+fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, SyntaxError> {
+    match tepui_documents::text(bytes) {
+        // Headers have names of people, in any encoding. Jobs have only digits.
+        Err(SyntaxError::NotUtf8 { .. }) => Ok(String::from_utf8_lossy(bytes)),
+        other => other,
+    }
+}
+
+/// Fails if no file with this beginning is a log.
+fn check_beginning(bytes: &[u8]) -> Result<(), ReadError> {
+    // The beginning may end inside a character.
+    let Ok(text) = decode(bytes) else {
+        return Ok(());
+    };
+    let (lines, _) = text.rsplit_once(['\n', '\r']).ok_or(ReadError::NoLines)?;
+    match Log::parse(lines) {
+        Err(error @ (ReadError::Fields { .. } | ReadError::Number { .. })) => Err(error),
+        _ => Ok(()),
+    }
+}
+
+fn read_bounded(reader: &mut dyn Read) -> Result<Vec<u8>, ReadError> {
     let mut bytes = Vec::new();
-    reader.take(BYTES_MAX + 1).read_to_end(&mut bytes)?;
+    reader.take(BEGINNING_BYTES).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 == BEGINNING_BYTES {
+        check_beginning(&bytes)?;
+        let rest = BYTES_MAX + 1 - BEGINNING_BYTES;
+        reader.take(rest).read_to_end(&mut bytes)?;
+    }
     if bytes.len() as u64 > BYTES_MAX {
         return Err(ReadError::TooLarge);
     }

@@ -154,3 +154,22 @@ fn the_figures_follow_their_definitions() {
     };
     assert_eq!(Waits::of(&log.jobs, &[0.0, 300.0], 4), expected);
 }
+
+#[test]
+fn reading_stops_early_unless_the_beginning_is_a_log() {
+    use std::io::{Read, repeat};
+    let size = 8 << 20;
+    let prose = "no log\n".repeat(size / 7).into_bytes();
+    for (bytes, wanted) in [(vec![0; size], "no line break"), (prose, "line 1 has 2 of")] {
+        let mut rest = bytes.as_slice();
+        let error = Log::from_reader(&mut rest).unwrap_err().to_string();
+        assert!(error.contains(wanted) && rest.len() > size / 2, "{error}");
+    }
+    let log = line(1, 0, 10, 1, 60, 1).repeat(30_000);
+    let wide = Vec::from_iter(log.encode_utf16().flat_map(u16::to_le_bytes));
+    for bytes in [log.as_bytes(), &wide] {
+        assert_eq!(Log::from_reader(bytes).unwrap().jobs.len(), 30_000);
+    }
+    let blank_lines = repeat(b'\n').take(2 << 20);
+    assert!(Log::from_reader(blank_lines.chain(log.as_bytes())).is_ok());
+}
