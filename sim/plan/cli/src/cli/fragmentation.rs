@@ -4,10 +4,12 @@ use super::outputs::Outputs;
 use super::session::{Answer, Done, Session};
 use super::source::{Filling, Source, warnings};
 use super::steps;
+use super::verdict::{EXIT_CANNOT_TELL, Verdict};
 use crate::report::fragmentation::{Fragmented, OfMachine};
-use crate::report::{Headline, Step, words::percent};
+use crate::report::{Headline, Report, Step, words::percent};
 use clap::Args;
 use serde_json::{Map, Value, json};
+use std::process::ExitCode;
 use tepui_core::placement::Policy;
 use tepui_plan::cluster::shape_in_words;
 use tepui_plan::fit::stranded::{self, Kind, RESOURCES};
@@ -67,12 +69,17 @@ pub(super) fn run(arguments: &Fragmentation, session: &Session<'_>) -> Done {
         notes: warnings(&given, snapshot),
         next: next_steps(arguments, workload.gpu_milli() > 0),
     };
+    let inputs = || input.described(&workload, &given.notes);
+    let json = || answer(filled.policy, filling.load, &fragmented, f_count);
+    if given.lacks_shapes && given.arrivals.is_empty() {
+        return cannot_tell(session, headline, &inputs, json());
+    }
     session.answer(Answer {
         headline,
         fits: true,
-        inputs: &|| input.described(&workload, &given.notes),
+        inputs: &inputs,
         report: &|| fragmented.report(),
-        json: &|| vec![answer(filled.policy, filling.load, &fragmented, f_count)],
+        json: &|| vec![json()],
         details: &|| {
             say::sentence(&fragmented.concentration());
             fragmented.main_reason().inspect(|why| say::sentence(why));
@@ -80,6 +87,44 @@ pub(super) fn run(arguments: &Fragmentation, session: &Session<'_>) -> Done {
             say_part!("\n{}", fragmented.table().plain());
         },
     })
+}
+
+/// Answers without the figures that depend on the shapes of tasks.
+fn cannot_tell(
+    session: &Session<'_>,
+    mut headline: Headline,
+    inputs: &dyn Fn() -> Vec<(String, String)>,
+    mut json: Value,
+) -> Done {
+    headline.verdict = "Cannot tell what is stranded: the input has the total usage of each node, \
+                        but not the size of any job. Add the jobs with --tasks."
+        .to_owned();
+    headline.next.clear();
+    json["outcome"] = json!(Verdict::CannotTell);
+    for figure in [
+        "f_count",
+        "frag_gpu_milli",
+        "frag_pct",
+        "frag_idle_pct",
+        "stranded",
+    ] {
+        json[figure] = Value::Null;
+    }
+    json["kinds"] = json!([]);
+    json["machines"] = json!([]);
+    json["groups"] = json!({});
+    session.answer(Answer {
+        headline,
+        fits: true,
+        inputs,
+        report: &|| Report {
+            title: "What is stranded".to_owned(),
+            ..Report::default()
+        },
+        json: &|| vec![json.clone()],
+        details: &|| (),
+    })?;
+    Ok(ExitCode::from(EXIT_CANNOT_TELL))
 }
 
 fn next_steps(arguments: &Fragmentation, has_gpus: bool) -> Vec<Step> {

@@ -92,7 +92,9 @@ impl Sharing {
 
 pub(super) fn run(arguments: &Sharing, session: &Session<'_>) -> Done {
     let given = arguments.input.given_for(Needs::Times, session.ask, None)?;
-    let work = Work::of(&given, &arguments.batch, arguments.peak)?;
+    let application = |name: &String| given.application(name).to_string();
+    let batch = Vec::from_iter(arguments.batch.iter().map(application));
+    let work = Work::of(&given, &batch, arguments.peak)?;
     let options = Options {
         service_wait: arguments.service_wait,
         batch_wait: arguments.batch_wait,

@@ -117,7 +117,7 @@ impl WhatIf {
         }
     }
 
-    fn changes(&self) -> Result<Changes, PlanError> {
+    fn changes(&self, given: &Given) -> Result<Changes, PlanError> {
         let mut changes = Changes {
             lose: self.lose.clone(),
             add: self.add.clone(),
@@ -129,6 +129,9 @@ impl WhatIf {
             let text = read_text(path)?;
             changes.extend(read_changes(&path.display().to_string(), &text)?);
         }
+        for growth in &mut changes.grow {
+            growth.application = given.application(&growth.application);
+        }
         Ok(changes)
     }
 
@@ -136,10 +139,11 @@ impl WhatIf {
     /// loss, and the second value describes these losses.
     fn futures(
         &self,
+        given: &Given,
         simulator: &Simulator<'_>,
         settings: &Settings,
     ) -> Result<(Vec<Changes>, Option<Losses>), PlanError> {
-        let changes = self.changes()?;
+        let changes = self.changes(given)?;
         let Some(field) = &self.lose_any else {
             return Ok((vec![changes], None));
         };
@@ -195,7 +199,7 @@ pub(super) fn run(arguments: &WhatIf, session: &Session<'_>) -> Done {
     let seeds = arguments.seeds.as_ref();
     budget.by_default(usual_steps(snapshot, seeds));
     let simulator = Simulator::new((snapshot, &filled.pending), given.platform, budget)?;
-    let (futures, losses) = arguments.futures(&simulator, &settings)?;
+    let (futures, losses) = arguments.futures(&given, &simulator, &settings)?;
     let mut how = losses.as_ref().map_or(String::new(), |one| one.how.clone());
     let (changes, answers) = simulate(&simulator, &futures, seeds, &settings)?;
     let survives = answers.iter().all(|answer| answer.survives);
@@ -210,6 +214,7 @@ pub(super) fn run(arguments: &WhatIf, session: &Session<'_>) -> Done {
         how: &how,
         losses: losses.as_ref(),
         best_cases: &best_cases,
+        may_preempt: (given.export.iter()).any(|one| !one.export.operator.preemptible.is_empty()),
     };
     let evidence = arguments.evidence(survives, losses.as_ref(), &given);
     let mut headline = Headline {
@@ -227,7 +232,7 @@ pub(super) fn run(arguments: &WhatIf, session: &Session<'_>) -> Done {
         }
         None => headline.next = vec![lose_more(arguments, losses.as_ref(), session)],
     }
-    let changes = arguments.changes()?;
+    let changes = arguments.changes(&given)?;
     let outcome = Outcome::of(&given, &changes, arguments.any(), &evidence, &mut headline)?;
     let survives = outcome.verdict != Verdict::DoesNotSurvive;
     let json = || {

@@ -105,12 +105,22 @@ fn tasks((least, most): (usize, usize)) -> String {
     format!("{} {tasks}", range_alone((least, most)))
 }
 
+/// The words after "no place", if a lower bound proves that.
+fn proven(may_preempt: bool) -> &'static str {
+    if may_preempt {
+        " without preemption"
+    } else {
+        ", whatever is done"
+    }
+}
+
 /// One sentence about a single change, named by `title`, that the cluster does not survive.
-pub(super) fn of_one(outcome: &Outcome<'_>, title: &str) -> String {
+pub(super) fn of_one(outcome: &Outcome<'_>, title: &str, may_preempt: bool) -> String {
+    let proven = proven(may_preempt);
     let why = match outcome.reason() {
-        Reason::NoPlace(1, 1) => "1 task has no place, whatever is done".to_owned(),
+        Reason::NoPlace(1, 1) => format!("1 task has no place{proven}"),
         Reason::NoPlace(least, most) if least == most => {
-            format!("{} have no place, whatever is done", tasks((least, most)))
+            format!("{} have no place{proven}", tasks((least, most)))
         }
         Reason::NoPlace(least, most) => format!("{} have no place", tasks((least, most))),
         Reason::Moves(moved) => {
@@ -132,7 +142,12 @@ pub(super) fn of_one(outcome: &Outcome<'_>, title: &str) -> String {
 /// Sentences about several losses, at least one of which the cluster does not survive. `cases` is
 /// the noun for these losses. `unlisted` is the number of survived losses that are not in
 /// `outcomes`.
-pub(super) fn of_many(outcomes: &[Outcome<'_>], unlisted: usize, cases: &str) -> String {
+pub(super) fn of_many(
+    outcomes: &[Outcome<'_>],
+    unlisted: usize,
+    cases: &str,
+    may_preempt: bool,
+) -> String {
     let held = outcomes.iter().filter(|one| one.survives).count() + unlisted;
     let tried = outcomes.len() + unlisted;
     let all = count(tried);
@@ -154,7 +169,7 @@ pub(super) fn of_many(outcomes: &[Outcome<'_>], unlisted: usize, cases: &str) ->
         // still place all tasks.
         let is_proven = |one: &&Outcome<'_>| one.best.is_some_and(|best| best.least > 0);
         let how = match no_place.iter().all(is_proven) {
-            true => ", whatever is done",
+            true => proven(may_preempt),
             false => " in the best placement that was found",
         };
         let text = numbers(&no_place);

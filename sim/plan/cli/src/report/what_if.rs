@@ -38,6 +38,8 @@ pub struct Futures<'a> {
     pub losses: Option<&'a Losses>,
     /// The minimum number of tasks that must wait, for each loss that the cluster does not survive.
     pub best_cases: &'a [BestCase],
+    /// Whether the cluster has preemptible roles. The simulations never preempt.
+    pub may_preempt: bool,
 }
 
 /// The results for one loss, or for a change without a loss, with different seeds.
@@ -155,8 +157,8 @@ impl<'a> Futures<'a> {
         let tried = outcomes.len() + unlisted;
         match self.losses {
             _ if tried == 1 && survives => format!("The cluster survives {}.", title(worst)),
-            _ if tried == 1 => losses::of_one(&outcomes[0], &title(worst)),
-            _ if !survives => losses::of_many(&outcomes, unlisted, cases),
+            _ if tried == 1 => losses::of_one(&outcomes[0], &title(worst), self.may_preempt),
+            _ if !survives => losses::of_many(&outcomes, unlisted, cases, self.may_preempt),
             Some(losses) if !losses.is_sample() => {
                 format!("The cluster survives the loss of {}.", losses.name)
             }

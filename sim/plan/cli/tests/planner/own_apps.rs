@@ -128,3 +128,35 @@ fn a_master_without_an_export_has_no_rules_of_apps() {
         assert_eq!(given.unmodelled.0.contains_key(UNKNOWN_RULES), !has_export);
     }
 }
+
+#[test]
+fn flags_accept_the_id_of_an_app() {
+    let mut cluster = Cluster::new(&[4, 4, 4]);
+    let web = constrained(app("/shop/web", 2, 1.0), "hostname:UNIQUE");
+    cluster.start_on(&web, &[0, 1]);
+    cluster.start_on(&app("/shop/db", 1, 1.0), &[2]);
+    let export = cluster.export();
+    for name in ["marathon/web.shop", "/shop/web"] {
+        for (command, status, text) in [
+            ("what-if --grow-app APP+1", 0, "survives"),
+            ("what-if --grow-app APP+2", 2, "1 task has no place"),
+            ("fit --shape cpus=1,app=APP", 0, "One more task"),
+            ("compact --drain --exempt-app APP", 0, "1 of 3 machines"),
+            ("sharing --batch APP", 0, "machines"),
+        ] {
+            says(&export, &command.replace("APP", name), status, text);
+        }
+    }
+}
+
+#[test]
+fn a_verdict_admits_that_preemption_may_help() {
+    let mut cluster = Cluster::new(&[4]);
+    cluster.start_on(&app("/big", 1, 3.0), &[0]);
+    let mut export = cluster.export();
+    let command = "what-if --grow-app marathon/big+1";
+    says(&export, command, 2, "no place, whatever is done");
+    let batch = tepui_core::resources::Role::new("batch").unwrap();
+    export.operator.preemptible.insert(batch);
+    says(&export, command, 2, "no place without preemption");
+}

@@ -137,3 +137,27 @@ fn a_bought_node_has_its_type_and_what_the_kubelet_leaves() {
         check(name, &files, "grow --nodes k --types types.csv", 0, &texts);
     }
 }
+
+#[test]
+fn no_drain_is_suggested_while_a_rule_is_not_modelled() {
+    let apart = serde_json::json!({ "topologyKey": "kubernetes.io/hostname",
+        "namespaceSelector": {}, "labelSelector": {} });
+    let text = kubernetes(&serde_json::json!({ "nodeName": "w", "affinity": {
+        "podAntiAffinity": { "requiredDuringSchedulingIgnoredDuringExecution": [apart] } } }));
+    let (status, page) = ask("tools-apart", &[("k", &text)], "compact --nodes k --drain");
+    assert_eq!(status, 0);
+    assert!(page.contains(">Cannot tell (not modelled: "), "{page}");
+    assert!(!page.contains("kubectl drain") && !page.contains("can go:"));
+}
+
+#[test]
+fn the_usage_of_nodes_does_not_tell_what_is_stranded() {
+    let sinfo = "NODELIST|STATE|CPUS(A/I/O/T)|MEMORY|ALLOCMEM|GRES|GRES_USED\n\
+                 g1|mixed|6/2/0/8|64000|2048|gpu:4|gpu:2\n";
+    let command = "fragmentation --nodes n";
+    check("totals", &[("n", sinfo)], command, 7, &[">Cannot tell"]);
+    let sacct = "JobID|State|NodeList|AllocTRES\n1|RUNNING|g1|cpu=6,gres/gpu=2,mem=2G,node=1\n";
+    let files = [("n", sinfo), ("t", sacct)];
+    let command = "fragmentation --nodes n --tasks t";
+    check("shapes", &files, command, 0, &["stranded"]);
+}

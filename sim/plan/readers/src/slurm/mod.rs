@@ -269,6 +269,7 @@ impl<'a> Reader<'a> {
             };
             self.inventory.add(task, name, true);
         }
+        self.inventory.given.lacks_shapes = self.used.is_empty() && !named.is_empty();
         let warnings = &mut self.inventory.given.warnings;
         if !named.is_empty() {
             warnings.push(format!(

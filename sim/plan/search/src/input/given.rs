@@ -2,6 +2,8 @@
 
 use super::{ClusterState, Unmodelled, Wanted};
 use crate::cluster::{Daemons, Machine, Snapshot, Task, Workload, some_of};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use tepui_core::words::counted;
 
 /// The kubelet's default for `maxPods`.
@@ -70,6 +72,9 @@ pub struct Given {
     /// Whether the input shows resources as used but does not list the tasks that use them. Only
     /// the free amounts are known then.
     pub lacks_tasks: bool,
+    /// Whether the running tasks only stand for the total usage of their machines, so that the
+    /// shapes of the real tasks are unknown.
+    pub lacks_shapes: bool,
     /// The placement rules in the input that the planner ignores.
     pub unmodelled: Unmodelled,
     /// Where the input comes from.
@@ -100,12 +105,37 @@ impl From<ClusterState> for Given {
 }
 
 impl Given {
+    /// The application that a user means by `name`. That is the name itself, unless it is the id of
+    /// an app, such as `/shop/web` for `marathon/web.shop`.
+    #[must_use]
+    pub fn application(&self, name: &str) -> Arc<str> {
+        let Some(path) = name.strip_prefix('/') else {
+            return name.into();
+        };
+        let schedulers = self.export.iter().flat_map(|one| one.apps.values());
+        let exported = schedulers.flatten().filter(|(id, _)| id.as_str() == name);
+        let mut found = BTreeSet::from_iter(exported.map(|(_, app)| &app.application));
+        if found.is_empty() {
+            // Mesos' state has only the names of tasks, which are the ids in reverse order.
+            let suffix = format!("/{}", Vec::from_iter(path.rsplit('/')).join("."));
+            let running = self.snapshot.running.iter().map(|one| &one.task);
+            let all = running.chain(&self.arrivals).map(|task| &task.application);
+            found.extend(all.filter(|one| one.ends_with(&suffix) || ***one == *name));
+        }
+        // If several schedulers have such an app, the user must choose by its full name.
+        match Vec::from_iter(found)[..] {
+            [application] => Arc::clone(application),
+            _ => name.into(),
+        }
+    }
+
     /// Adapts a shape that the user gave to this platform. On Kubernetes, a new pod counts towards
     /// its node's pod limit. It also tolerates no taint, unless it is an instance of an application
     /// that already runs.
     #[must_use]
     pub fn adapted(&self, wanted: &Wanted) -> Wanted {
         let mut wanted = wanted.clone();
+        wanted.application = self.application(&wanted.application);
         if self.platform != Platform::Kubernetes {
             return wanted;
         }

@@ -6,7 +6,7 @@ use crate::cli::compact::soft_flag;
 use crate::cli::outputs::quoted;
 use crate::cli::session::{Answer, Done};
 use crate::cli::steps;
-use crate::cli::verdict::Verdict;
+use crate::cli::verdict::{Evidence, Verdict};
 use crate::report::{Headline, Step};
 use serde_json::json;
 use tepui_plan::cluster::Daemons;
@@ -27,11 +27,31 @@ impl MoveRequest<'_> {
             let command = self.arguments.command("compact", &flags);
             headline.next.push(Step::new(what, command));
         }
-        self.answer_drained(emptied, headline, None)
+        if !self.is_unsure(emptied) {
+            return self.answer_drained(emptied, headline, None);
+        }
+        let evidence = Evidence {
+            survived: true,
+            losses: None,
+            unmodelled: &self.given.unmodelled,
+            wants_sample: false,
+            is_strict: false,
+        };
+        headline.verdict = evidence.headline(&headline.verdict);
+        self.answer_drained(emptied, headline, Some(evidence.verdict()))
+    }
+
+    /// Whether a rule that is not modelled may keep the emptied machines in use.
+    fn is_unsure(&self, emptied: &Emptied<'_>) -> bool {
+        emptied.drained.freed.machines > 0 && !self.given.unmodelled.0.is_empty()
     }
 
     pub(super) fn drained_headline(&self, emptied: &Emptied<'_>, verdict: String) -> Headline {
-        let mut next = self.switch_off(emptied);
+        let is_unsure = self.is_unsure(emptied);
+        let mut next = Vec::new();
+        if !is_unsure {
+            next = self.switch_off(emptied);
+        }
         if self.arguments.soft().is_none() && emptied.is_blocked_by_constraints() {
             let (_, large) = soften(
                 &self.given.workload(),
@@ -45,7 +65,11 @@ impl MoveRequest<'_> {
             next.extend((!large.is_empty()).then_some(step));
         }
         let mut headline = self.headline(verdict, next, false);
-        if self.given.platform != Platform::Tepui && emptied.drained.freed.machines > 0 {
+        if is_unsure {
+            let note = "no drain command is suggested, because the moves may violate a rule that \
+                        is not modelled.";
+            headline.notes.push(note.to_owned());
+        } else if self.given.platform != Platform::Tepui && emptied.drained.freed.machines > 0 {
             headline.verdict = format!("{} {}", emptied.named(), headline.verdict);
             let note = "the scheduler may choose other places than these moves. Drain one node at \
                         a time, and check that no task waits.";
@@ -55,7 +79,7 @@ impl MoveRequest<'_> {
     }
 
     /// Prints and writes the answer of `--drain`. `survival` is `None` unless the user gave
-    /// `--survive`.
+    /// `--survive`, or the planner cannot tell.
     pub(super) fn answer_drained(
         &self,
         emptied: &Emptied<'_>,

@@ -120,9 +120,10 @@ impl Rearrange {
         flags
     }
 
-    fn terms(&self, snapshot: &Snapshot) -> Result<Terms, PlanError> {
+    fn terms(&self, given: &Given, snapshot: &Snapshot) -> Result<Terms, PlanError> {
+        let application = |name: &String| given.application(name).to_string();
         let exempt = Exempt {
-            applications: self.exempt_app.clone(),
+            applications: self.exempt_app.iter().map(application).collect(),
             roles: self.exempt_role.clone(),
             machines: self.exempt_agent.clone(),
         };
@@ -220,7 +221,7 @@ pub(super) fn run(arguments: &Compact, mut given: Given, session: &Session<'_>) 
     }
     session.budget.by_default(usual_steps(snapshot));
     let asked = MoveRequest {
-        terms: wanted.terms(snapshot)?,
+        terms: wanted.terms(&given, snapshot)?,
         measure: given.workload().measure(),
         violations: violations(snapshot),
         given: &given,
