@@ -3,7 +3,7 @@
 use crate::DefinitionError;
 use crate::copy::{Copy, defects, existing_instances, open_agents};
 use crate::sources::{self, Source};
-use crate::{START, bad, refusals, validator};
+use crate::{START, bad, domains, refusals, unmodelled, validator};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -13,7 +13,7 @@ use tepui_core::resources::Role;
 use tepui_core::scheduler::replicated::{Replicated, Step};
 use tepui_core::words::counted;
 use tepui_formats::marathon;
-use tepui_services::{App, AppChange, Change, Config, Mode, PathId, Request, Services};
+use tepui_services::{App, AppChange, Change, Config, Mode, PathId, Request, Services, Tls};
 use tepui_sim::replicated::ReplicatedLogic;
 use tepui_sim::scenario::{
     AppStep, Apps, BadSetting, Behaviour, Scenario, VolumeStep, apply, nearest,
@@ -44,6 +44,9 @@ struct Reader {
     names: Vec<String>,
     /// The full names of all named volumes so far.
     volumes: BTreeSet<String>,
+    /// The domains that were published so far, and whether each has had a certificate.
+    domains: BTreeMap<String, bool>,
+    has_balancers: bool,
     secrets: BTreeMap<String, u64>,
     hints: Vec<String>,
     /// Whether any app is on the cluster network.
@@ -69,6 +72,7 @@ impl Reader {
                         app.id
                     )
                 }));
+                hints.extend(unmodelled::of_app(app, self.has_balancers));
                 ids.push(app.id.clone());
                 self.uses_network |= app.network.is_cluster();
                 let secrets = app.secrets.names().into_iter();
@@ -105,6 +109,7 @@ impl Reader {
         };
         let answer = (self.validator).on_request(START, request, &mut Step::default());
         self.note_volumes();
+        self.note_domains();
         answer.map(drop)
     }
 
@@ -112,6 +117,19 @@ impl Reader {
         let views = self.validator.named_volumes();
         self.volumes
             .extend(views.iter().map(|view| view.id.shown()));
+    }
+
+    fn note_domains(&mut self) {
+        if !self.has_balancers {
+            return;
+        }
+        for id in self.validator.published_apps() {
+            for route in self.validator.routes(&id) {
+                if let Some(site) = route.publication.site() {
+                    *self.domains.entry(site.domain.clone()).or_default() |= site.tls != Tls::Off;
+                }
+            }
+        }
     }
 
     /// Resolves the step under the key `move_volume` or `restore_volume`.
@@ -171,7 +189,7 @@ impl Reader {
 
 /// The name of the node that `host` stands for. `agents` has the numbers of the agents by name, and
 /// `key` is for messages.
-fn agent_node(
+pub(crate) fn agent_node(
     key: &str,
     host: &str,
     agents: &BTreeMap<String, Vec<u32>>,
@@ -250,11 +268,14 @@ fn script(
         defaults: defaults.unwrap_or(keys),
         names: copied_ids.iter().map(PathId::to_string).collect(),
         volumes: BTreeSet::new(),
+        domains: BTreeMap::new(),
+        has_balancers: !entry.balancers.is_empty(),
         secrets: BTreeMap::new(),
         hints: Vec::new(),
         uses_network: false,
     };
     reader.note_volumes();
+    reader.note_domains();
     let sources = sources::collect(directory, &entry.files, &entry.definitions)
         .map_err(|error| error.to_string())?;
     if let Some(job) = sources.iter().find(|source| source.is_job()) {
@@ -271,6 +292,7 @@ fn script(
     };
     place(scenario, entry, &reader, &mut script)?;
     add_steps(scenario, entry, directory, &mut reader, &mut script)?;
+    script.domains = domains::script(scenario, entry, &reader.domains)?;
     script.secrets = SecretVersions::new(reader.secrets);
     script.hints = reader.hints;
     script.enables_network = reader.uses_network;
@@ -331,6 +353,7 @@ fn add_steps(
         script.steps.insert(index, order);
     }
     sources::check_behave(&entry.behave, &reader.names)?;
+    check_needs(script, reader)?;
     for (app, least) in &scenario.expect.serving {
         script.serving.insert(reader.id("serving", app)?, *least);
     }
@@ -339,6 +362,24 @@ fn add_steps(
     }
     for app in scenario.apps_with_failing_checks() {
         reader.id("fail_checks", app)?;
+    }
+    Ok(())
+}
+
+/// Checks that `needs` names only other apps of the scenario.
+fn check_needs(script: &AppScript, reader: &Reader) -> Result<(), String> {
+    let deployed = script.steps.values().filter_map(|order| match order {
+        AppOrder::Deploy(_, behave) => Some(behave),
+        _ => None,
+    });
+    for (app, behaviour) in deployed.flatten().chain(&script.behave) {
+        for needed in behaviour.needed_apps() {
+            if reader.id("needs", needed)? == *app {
+                return Err(format!(
+                    "needs: {app} would wait for itself: give it its own entry in `behave`"
+                ));
+            }
+        }
     }
     Ok(())
 }

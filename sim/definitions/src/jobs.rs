@@ -2,7 +2,7 @@
 
 use crate::DefinitionError;
 use crate::sources::{self, Source};
-use crate::{START, bad, validator};
+use crate::{START, bad, submissions, unmodelled, validator};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -50,7 +50,8 @@ fn read(
 ) -> Result<Vec<JobVersion>, String> {
     let mut jobs = Vec::new();
     for source in sources {
-        let (job, new) = with_hints(&source.json).map_err(|why| source.error(&why))?;
+        let (job, mut new) = with_hints(&source.json).map_err(|why| source.error(&why))?;
+        new.extend(unmodelled::of_job(&job));
         source.keep_hints(new, hints)?;
         let name = &job.name;
         let mut lists = lists.iter();
@@ -64,7 +65,7 @@ fn read(
                  `behave: {{ {name}: {{ runs_for: 1min }} }}`"
             ));
         }
-        if how.healthy_after.is_some() || how.hangs_after.is_some() || how.never_healthy {
+        if how.has_keys_of_apps() {
             return Err(format!(
                 "behave: '{name}' is a job: it has only `runs_for`, `fails` and `stops_after`"
             ));
@@ -161,5 +162,6 @@ fn script(scenario: &Scenario, entry: &Jobs, directory: &Path) -> Result<JobScri
         hints,
         on_time,
         no_overlap,
+        submissions: submissions::script(scenario)?,
     })
 }

@@ -5,10 +5,13 @@
 
 mod apps;
 mod copy;
+mod domains;
 mod hosts;
 mod jobs;
 mod refusals;
 mod sources;
+mod submissions;
+mod unmodelled;
 
 pub use apps::apps;
 pub use copy::{defects, existing_instances};

@@ -150,7 +150,7 @@ fn keys(name: &str) -> impl Iterator<Item = &str> {
 /// The entry of `behave` that applies to an app or a job.
 #[must_use]
 pub fn behaviour(behave: &BTreeMap<String, Behaviour>, name: &str) -> Option<Behaviour> {
-    keys(name).find_map(|key| behave.get(key)).copied()
+    keys(name).find_map(|key| behave.get(key)).cloned()
 }
 
 /// Checks that each entry of `behave` is complete, and matches at least one of the apps or jobs in

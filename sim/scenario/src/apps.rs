@@ -31,6 +31,11 @@ pub struct Apps {
     /// The node from which clients connect. An instance that is cut off from this node does not
     /// count as ready. By default, instances count as ready even behind a partition.
     pub clients_at: Option<String>,
+    /// The agents that run a load balancer. Without one, no domain is simulated.
+    pub balancers: Vec<String>,
+    /// For each domain, the time at which its first certificate expires. The scheduler renews an
+    /// automatic certificate, unless the CA or all load balancers are down.
+    pub certificates_expire: BTreeMap<String, Span>,
     /// The cluster's `defaults`, `"0.3"` or `"0.4"`. The default is that of the snapshot. Without
     /// one, all keys take effect, and apps otherwise behave as with `"0.3"`.
     pub defaults: Option<String>,
@@ -49,6 +54,8 @@ impl Default for Apps {
             behave: BTreeMap::new(),
             placed: BTreeMap::new(),
             clients_at: None,
+            balancers: Vec::new(),
+            certificates_expire: BTreeMap::new(),
             defaults: None,
             settings: Settings::default(),
         }
@@ -92,7 +99,7 @@ impl Default for Jobs {
 }
 
 /// How the program of an app or a job behaves. Times are drawn at random for each process.
-#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Behaviour {
@@ -112,6 +119,41 @@ pub struct Behaviour {
     /// The time from SIGTERM until the program exits. It is killed with SIGKILL after the grace
     /// period.
     pub stops_after: SpanRange,
+    /// Apps only: the program is not ready, and fails its checks, while it reaches no ready
+    /// instance of one of these apps.
+    pub needs: Option<AppIds>,
+}
+
+impl Behaviour {
+    /// The ids in `needs`.
+    #[must_use]
+    pub fn needed_apps(&self) -> &[String] {
+        match &self.needs {
+            None => &[],
+            Some(AppIds::One(id)) => std::slice::from_ref(id),
+            Some(AppIds::List(ids)) => ids,
+        }
+    }
+
+    /// Whether a key is set that only apps can have.
+    #[must_use]
+    pub fn has_keys_of_apps(&self) -> bool {
+        self.healthy_after.is_some()
+            || self.hangs_after.is_some()
+            || self.never_healthy
+            || self.needs.is_some()
+    }
+}
+
+/// The id of an app, or a list of ids.
+#[derive(Clone, Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(untagged, expecting = "expected an app such as /db, or a list of apps")]
+pub enum AppIds {
+    /// One app.
+    One(String),
+    /// Several apps.
+    List(Vec<String>),
 }
 
 /// Creates or replaces apps, groups and jobs. Running deployments that lock these apps are

@@ -6,7 +6,9 @@ use super::step::{
     Action, AppendStep, ClockDrift, ClockJump, Clog, CloneStep, Condition, Disk, Repeat,
     RollingRestart, Script, Step, Trigger,
 };
-use super::{AppStep, Deploy, MastersStep, Misbehave, OperatorStep, Partition, Target, VolumeStep};
+use super::{
+    AppStep, Deploy, MastersStep, Misbehave, OperatorStep, Partition, Submit, Target, VolumeStep,
+};
 use crate::units::Span;
 use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -133,6 +135,9 @@ pub(super) struct StepEntry {
     misbehave: Option<Misbehave>,
     fail_tasks: Option<Target>,
     fail_checks: Option<String>,
+    fail_ca: Option<bool>,
+    /// Puts a single command, an array or a gang into the queue, as `tepui submit` does.
+    submit: Option<Box<Submit>>,
     teardown: Option<Target>,
     stop: Option<Target>,
     shutdown: Option<Target>,
@@ -163,6 +168,11 @@ impl TryFrom<StepEntry> for Step {
             }
             Action::Apps(_) if lasts.is_some() => {
                 return Err("a change of apps has no `for`: undo it with a later step".into());
+            }
+            Action::Submit(_) if lasts.is_some() => {
+                return Err(
+                    "a submission has `behave: { runs_for: 1min }` instead of `for`".into(),
+                );
             }
             Action::Delay(script) if script.by == Span::default() => {
                 return Err("a delay says by how much: `by: 2s`".into());
@@ -238,6 +248,8 @@ impl StepEntry {
             self.misbehave.map(Action::Misbehave),
             self.fail_tasks.map(Action::FailTasks),
             self.fail_checks.map(Action::FailChecks),
+            (self.fail_ca == Some(true)).then_some(Action::FailCa),
+            self.submit.map(Action::Submit),
             self.teardown.map(Action::Teardown),
             self.stop.map(Action::Stop),
             self.shutdown.map(Action::Shutdown),

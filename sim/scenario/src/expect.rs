@@ -1,5 +1,6 @@
 //! What must be true for a run to pass.
 
+use crate::ExpectedSubmission;
 use crate::units::{Span, parse_duration};
 use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -149,6 +150,11 @@ pub struct Expect {
     /// starts when that many are ready for the first time. `must_be_ready` is an alias.
     #[serde(alias = "must_be_ready")]
     pub serving: BTreeMap<String, u32>,
+    /// For each domain, the longest outage that is tolerated. The check starts when the domain
+    /// answers for the first time, and it must answer at the end.
+    pub answering: BTreeMap<String, Span>,
+    /// What must hold for the submissions of `submit` steps, by their names.
+    pub submissions: BTreeMap<String, ExpectedSubmission>,
     /// For each job, the maximum delay between a scheduled time and the start of its run.
     pub on_time: BTreeMap<String, Span>,
     /// Jobs that must never have two processes running at the same time.

@@ -18,6 +18,7 @@ mod masters;
 mod operator;
 mod parser;
 mod partition;
+mod queue;
 mod random;
 #[cfg(test)]
 mod reference;
@@ -29,7 +30,9 @@ pub mod units;
 mod variant;
 mod workload;
 
-pub use apps::{AppStep, Apps, Behaviour, Deploy, Jobs, Misbehave, Misbehaviour, VolumeStep};
+pub use apps::{
+    AppIds, AppStep, Apps, Behaviour, Deploy, Jobs, Misbehave, Misbehaviour, VolumeStep,
+};
 pub use cluster::{AgentGroup, Agents, Clocks, Cluster, Disks, Kind, Net, Release};
 pub use entry::OCCURRENCES;
 pub use expect::{Always, AtMost, COUNTS, Core, Eventually, Expect, GOALS, Liveness, Within};
@@ -40,6 +43,7 @@ pub use operator::{
     MaintenanceWindow, OperationOptions, OperatorStep, QuotaStep, RebalanceMove, StartFirst,
 };
 pub use partition::{Direction, Partition, Shape};
+pub use queue::{ExpectedSubmission, Submit};
 pub use random::{LIVES, REQUESTS, Random, Rate};
 pub use settings::{BadSetting, Setting, Settings, apply};
 pub use step::{
@@ -148,7 +152,10 @@ impl Scenario {
         let random = self.random.as_ref().and_then(|random| random.until);
         // Wait for the longest recovery deadline, so that it cannot be met just because the faults
         // were healed.
-        let bound = self.expect.after_each_fault.values().max();
+        let submissions = self.expect.submissions.values();
+        let of_queue = submissions.flat_map(|one| [&one.starts_within, &one.succeeds_within]);
+        let of_faults = self.expect.after_each_fault.values();
+        let bound = of_faults.chain(of_queue.flatten()).max();
         let last = last.max(random.unwrap_or_default().0);
         last + bound.copied().unwrap_or_default().0 + std::time::Duration::from_secs(20)
     }

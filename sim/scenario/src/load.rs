@@ -239,9 +239,12 @@ fn check_demands(scenario: &Scenario) -> Result<(), String> {
     for step in scenario.steps() {
         match &step.action {
             Action::Apps(AppStep::Deploy(_)) | Action::FailTasks(_) if jobs > 0 => {}
-            Action::Apps(_) | Action::FailTasks(_) | Action::FailChecks(_) if apps == 0 => {
+            Action::Apps(_) | Action::FailTasks(_) | Action::FailChecks(_) | Action::FailCa
+                if apps == 0 =>
+            {
                 return needs(step.action.name(), "apps");
             }
+            Action::Submit(_) if jobs == 0 => return needs("submit", "jobs"),
             Action::Operator(OperatorStep::DrainStartFirst(..)) if apps == 0 => {
                 return needs("start_first", "apps");
             }
@@ -254,6 +257,12 @@ fn check_demands(scenario: &Scenario) -> Result<(), String> {
     let expect = &scenario.expect;
     if apps == 0 && !expect.serving.is_empty() {
         return needs("serving", "apps");
+    }
+    if apps == 0 && !expect.answering.is_empty() {
+        return needs("answering", "apps");
+    }
+    if jobs == 0 && !expect.submissions.is_empty() {
+        return needs("submissions", "jobs");
     }
     if jobs == 0 && !expect.on_time.is_empty() {
         return needs("on_time", "jobs");

@@ -2,7 +2,9 @@
 //! a certain time or on a condition.
 
 use super::entry::StepEntry;
-use super::{AppStep, Cluster, MastersStep, Misbehave, OperatorStep, Partition, Release, Target};
+use super::{
+    AppStep, Cluster, MastersStep, Misbehave, OperatorStep, Partition, Release, Submit, Target,
+};
 use crate::units::Span;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
@@ -136,6 +138,10 @@ pub enum Action {
     /// All instances of the app with this id stop being ready and fail their checks. They recover
     /// when the step ends.
     FailChecks(String),
+    /// The ACME CA cannot be reached, so no certificate is issued or renewed.
+    FailCa,
+    /// A user submits work to the queue.
+    Submit(Box<Submit>),
 }
 
 impl Step {
@@ -203,6 +209,8 @@ impl Action {
             Action::Misbehave(_) => "misbehave",
             Action::FailTasks(_) => "fail_tasks",
             Action::FailChecks(_) => "fail_checks",
+            Action::FailCa => "fail_ca",
+            Action::Submit(_) => "submit",
             Action::Teardown(_) => "teardown",
             Action::Stop(_) => "stop",
             Action::Shutdown(_) => "shutdown",
@@ -242,9 +250,12 @@ impl Action {
             Action::Operator(operator) => operator.targets(),
             Action::Masters(masters) => Vec::from_iter(masters.target()),
             Action::Misbehave(step) => vec![&step.of],
-            Action::Heal | Action::Release(_) | Action::Apps(_) | Action::FailChecks(_) => {
-                Vec::new()
-            }
+            Action::Heal
+            | Action::Release(_)
+            | Action::Apps(_)
+            | Action::FailChecks(_)
+            | Action::FailCa
+            | Action::Submit(_) => Vec::new(),
         }
     }
 }

@@ -19,6 +19,14 @@ pub fn line(outcome: &Outcome) -> String {
             })
         })
         .collect();
+    let outages = outcome.outages.iter().map(|(subject, outage)| {
+        json!({
+            "of": subject.name(),
+            "from_s": outage.from.as_secs_f64(),
+            "until_s": outage.until.map(|until| until.as_secs_f64()),
+            "cause": outage.cause,
+        })
+    });
     json!({
         "scenario": outcome.scenario,
         "seed": outcome.seed,
@@ -32,6 +40,7 @@ pub fn line(outcome: &Outcome) -> String {
         "violations": violations,
         "expectations": outcome.judged,
         "why": Vec::from_iter(outcome.why.iter().map(|why| &why.text)),
+        "outages": Value::from_iter(outages),
         "counts": outcome.counts,
         "probes": outcome.probes,
         "kinds": outcome.kinds,

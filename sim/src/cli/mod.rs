@@ -3,6 +3,7 @@
 mod args;
 pub(crate) mod causes;
 mod cpu;
+mod digest;
 mod files;
 mod json;
 mod junit;

@@ -111,7 +111,7 @@ fn run(
     if show.json {
         say!("{}", json::line(&outcome));
     } else {
-        print::timeline(&timeline);
+        print::timeline(&timeline, show);
         print::outcome(&outcome);
     }
     add_story(plan, &outcome, show, &filter, tracer.as_ref())?;

@@ -1,11 +1,16 @@
 //! Prints results as human-readable text.
 
+use super::args::Show;
+use super::digest::digest;
 use crate::observe::Timeline;
 use crate::run::{Outcome, Verdict};
 use crate::units::show_duration;
 use std::time::Duration;
 use tepui_core::words::counted;
 use tepui_render::{plain, say};
+
+/// For how many domains and apps the outages are printed.
+const OUTAGES_SHOWN: usize = 10;
 
 /// The text that is printed for a verdict.
 #[must_use]
@@ -21,9 +26,17 @@ pub const fn word(verdict: Verdict) -> &'static str {
 }
 
 /// Prints the timeline of one run.
-pub fn timeline(timeline: &Timeline) {
-    for line in timeline.lines() {
-        say!("{}", plain(&line.to_string()));
+pub fn timeline(timeline: &Timeline, show: &Show) {
+    let lines = if show.verbose {
+        Vec::from_iter(timeline.lines().iter().map(ToString::to_string))
+    } else if show.from.or(show.until).is_some() || !show.node.is_empty() || !show.app.is_empty() {
+        // A filter may ask for the start-up.
+        digest(timeline.lines(), None)
+    } else {
+        digest(timeline.lines(), timeline.first_incident())
+    };
+    for line in lines {
+        say!("{}", plain(&line));
     }
     if timeline.dropped() > 0 {
         say!("  .. and {}", counted(&timeline.dropped(), "more line"));
@@ -33,6 +46,17 @@ pub fn timeline(timeline: &Timeline) {
 /// Prints each expectation of a scenario with its result, then the verdict on the run.
 pub fn outcome(outcome: &Outcome) {
     say!("");
+    let outages = outcome.outage_sentences();
+    for sentence in outages.iter().take(OUTAGES_SHOWN) {
+        say!("  {}", plain(sentence));
+    }
+    if outages.len() > OUTAGES_SHOWN {
+        let more = outages.len() - OUTAGES_SHOWN;
+        say!("  .. and {more} more: --json has all outages");
+    }
+    if !outages.is_empty() {
+        say!("");
+    }
     for judged in &outcome.judged {
         let mark = if judged.held { "ok  " } else { "FAIL" };
         say!("  {mark} {}: {}", judged.expectation, judged.found);

@@ -98,11 +98,15 @@ pub(crate) fn story_from_trace(outcome: &Outcome, tracer: &Tracer) -> Story {
         unknown: Vec::new(),
     });
     story.series.extend(gauges);
+    let mut answer = word(outcome.verdict)
+        .replace("FAILED", "Failed")
+        .replace("PASSED", "Passed");
+    if let Some(worst) = outcome.outage_sentences().first() {
+        answer = format!("{answer}. {worst}");
+    }
     Story {
         title: format!("{}, seed {}", outcome.scenario, outcome.seed),
-        answer: word(outcome.verdict)
-            .replace("FAILED", "Failed")
-            .replace("PASSED", "Passed"),
+        answer,
         repeat: outcome.repeat.clone(),
         failure,
         ..story
@@ -132,11 +136,12 @@ fn failure(outcome: &Outcome, trace: &Trace) -> Option<Failure> {
     // Goals and lower bounds are checked only at the end of a run, so their failure must not be
     // attributed to the last event.
     let has_event = last.is_some() || judged.is_none();
-    // For a `serving` expectation, look up the event by its gauge's name. The time alone is
+    // For `serving` and `answering`, look up the event by its gauge's name. The time alone is
     // ambiguous, because other gauges may drop in later events that have the same timestamp.
-    let gauge = name
-        .strip_prefix("serving: ")
-        .map(|demand| format!("serving {demand}"));
+    let gauge = match name.split_once(": ") {
+        Some((key @ ("serving" | "answering"), demand)) => Some(format!("{key} {demand}")),
+        _ => None,
+    };
     let marked = if has_event {
         trace
             .story

@@ -5,6 +5,7 @@ mod agent_events;
 mod cluster_events;
 mod gauges;
 mod log_events;
+mod outages;
 mod procedures;
 mod promises;
 mod scheduler_events;
@@ -13,6 +14,7 @@ mod tracer;
 mod witnesses;
 
 pub use gauges::Gauge;
+pub use outages::{Outage, Outages, Subject};
 pub use tepui_scenario::OCCURRENCES;
 pub use timeline::{Line, Timeline};
 pub(crate) use tracer::{Trace, Tracer};
@@ -187,6 +189,8 @@ pub struct Observer {
     pub witnesses: Witnesses,
     /// Values that change during the run, by name.
     pub gauges: BTreeMap<String, Gauge>,
+    /// When domains did not answer, and when apps had too few ready instances.
+    pub outages: Outages,
     /// Rare code paths that were taken, and how often.
     pub probes: BTreeMap<&'static str, u64>,
     /// Checks the invariants of the log.
@@ -267,6 +271,7 @@ impl Observer {
             tallies: Tallies::default(),
             witnesses: Witnesses::default(),
             gauges: BTreeMap::new(),
+            outages: Outages::default(),
             probes: BTreeMap::new(),
             log: LogChecker::default(),
             registry: RegistryChecker::default(),

@@ -12,6 +12,9 @@ use tepui_explain::Filter;
 /// The maximum number of lines that are kept. Later lines are only counted.
 const LINES_MAX: usize = 20_000;
 
+/// The name in the lines about outages.
+const OUTAGE: &str = "* outage";
+
 /// One line of the timeline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
@@ -21,6 +24,14 @@ pub struct Line {
     pub who: String,
     /// What happened.
     pub text: String,
+}
+
+impl Line {
+    /// Whether the line is about a fault or an outage, and not about what a node does.
+    #[must_use]
+    pub fn is_landmark(&self) -> bool {
+        self.who.is_empty() || self.who == OUTAGE
+    }
 }
 
 impl fmt::Display for Line {
@@ -50,6 +61,9 @@ pub struct Timeline {
     /// For each scheduler, the index of the line that summarises its repeated reconciliation
     /// responses, and their count.
     folded: BTreeMap<String, (usize, u64)>,
+    /// When the first fault or outage began.
+    first_trouble: Option<SimTime>,
+    first_operation: Option<SimTime>,
     pub(crate) tracer: Tracer,
 }
 
@@ -136,6 +150,26 @@ impl Timeline {
             who => trace.story.report(at.0, &format!("{who}: {text}")),
         });
         self.keep(at, who, text);
+    }
+
+    pub(super) fn push_outage(&mut self, at: SimTime, text: String) {
+        self.keep(at, OUTAGE.into(), text);
+    }
+
+    /// Called when a fault or an outage begins.
+    pub(crate) fn on_trouble(&mut self, at: SimTime) {
+        self.first_trouble.get_or_insert(at);
+    }
+
+    /// Called when a step of the scenario's `operations` is executed.
+    pub(crate) fn on_operation(&mut self, at: SimTime) {
+        self.first_operation.get_or_insert(at);
+    }
+
+    /// The time of the first fault or outage, or else of the first operation.
+    #[must_use]
+    pub fn first_incident(&self) -> Option<SimTime> {
+        self.first_trouble.or(self.first_operation)
     }
 
     pub(super) fn keep(&mut self, at: SimTime, who: String, text: String) {

@@ -4,6 +4,7 @@
 use super::{Erased, Group, Intervention, Program};
 use crate::machine::SimNode;
 use crate::node::NodeIndex;
+use crate::observe::Subject;
 use crate::time::SimTime;
 use crate::world::World;
 use std::collections::BTreeMap;
@@ -55,6 +56,8 @@ pub(crate) enum Action {
     Program(TaskId, Program),
     StatusDetails(NodeIndex, Arc<[u8]>),
     Gauge(String, u64),
+    BeginOutage(Subject, String),
+    EndOutage(Subject),
     Occur(&'static str),
     Intervene(Intervention),
 }

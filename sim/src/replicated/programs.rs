@@ -4,6 +4,7 @@
 use super::{Action, Context, Process};
 use crate::machine::SimNode;
 use crate::node::NodeIndex;
+use crate::observe::Subject;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,6 +43,8 @@ pub enum Cue<'a> {
     FailTasks(&'a [NodeIndex], Duration),
     /// The processes of the app with this id fail their checks, until the given time.
     FailChecks(&'a str, Duration),
+    /// The ACME CA cannot be reached, until the given time.
+    FailCa(Duration),
 }
 
 /// The result of one assertion.
@@ -79,6 +82,35 @@ impl<'a, L: Replicated> Context<'a, L> {
             program.healthy.start = program.healthy.start.max(until);
             self.run_program(process, program);
         }
+    }
+
+    /// Sets from when a running process passes its checks, even if that is earlier than before.
+    #[doc(hidden)]
+    pub fn pass_checks_from(&mut self, process: &Process, from: Duration) {
+        if let Some(program) = &process.program {
+            let mut program = Program::clone(program);
+            program.healthy.start = from;
+            self.run_program(process, program);
+        }
+    }
+
+    /// Starts an outage, unless its subject already has one.
+    #[doc(hidden)]
+    pub fn begin_outage(&mut self, subject: Subject, cause: String) {
+        self.actions.push(Action::BeginOutage(subject, cause));
+    }
+
+    /// Ends the subject's outage, if it has one.
+    #[doc(hidden)]
+    pub fn end_outage(&mut self, subject: Subject) {
+        self.actions.push(Action::EndOutage(subject));
+    }
+
+    /// Whether the host of a node has power. The node's own process may be dead.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_power(&self, node: NodeIndex) -> bool {
+        self.world.node(node).host_up
     }
 
     /// Sets the value of a gauge.

@@ -77,12 +77,13 @@ impl Run<'_> {
             Action::Operator(step) => {
                 self.on_operator_step(step, self.steps[index].no_target_since)
             }
-            Action::Apps(_) => {
+            Action::Apps(_) | Action::Submit(_) => {
                 self.world.cue(Cue::Step(index));
                 true
             }
             Action::FailTasks(target) => self.fail_tasks(target, lasts),
             Action::FailChecks(app) => self.fail_checks(app, lasts),
+            Action::FailCa => self.fail_ca(lasts),
             Action::Misbehave(step) => self.misbehave(step, lasts),
             Action::Masters(step) => self.on_masters_step(step),
         }

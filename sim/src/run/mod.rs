@@ -302,6 +302,7 @@ impl<'a> Run<'a> {
             Planned::Spent => unreachable!("a step is planned once"),
         }
         if self.world.counts.faults > faults {
+            self.world.observer.timeline.on_trouble(self.world.now);
             self.plan_bounds();
         }
         self.world.cue(Cue::Network);

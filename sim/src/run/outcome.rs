@@ -5,12 +5,13 @@ mod why;
 
 use super::{Plan, Run};
 use crate::checker::Violation;
-use crate::observe::{Gauge, Tallies, Witness};
+use crate::observe::{Gauge, Outages, Tallies, Witness};
 use crate::scenario::COUNTS;
 use crate::units::show_duration;
 use crate::world::NO_PROGRESS;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::time::Duration;
 use tepui_core::words::counted;
 
 /// How many of the contributing events are shown for a count that is too high.
@@ -84,11 +85,36 @@ pub struct Outcome {
     pub kinds: BTreeMap<&'static str, u64>,
     /// Values that changed during the run, by name.
     pub gauges: BTreeMap<String, Gauge>,
+    /// When domains did not answer, and when apps had too few ready instances.
+    pub outages: Outages,
     /// Why schedulers still wait, if the cluster did not converge.
     pub why: Vec<why::Why>,
 }
 
 impl Outcome {
+    /// The prefix of the gauges that are 1 while a domain answers, and otherwise 0.
+    pub const ANSWERING: &'static str = "answering ";
+
+    /// For each domain that an app has published during the run, whether it answers at the end.
+    /// Empty unless the workload `apps` has `balancers`.
+    #[must_use]
+    pub fn answering_domains(&self) -> BTreeMap<&str, bool> {
+        let mut domains = BTreeMap::new();
+        for (name, gauge) in &self.gauges {
+            if let Some(domain) = name.strip_prefix(Outcome::ANSWERING) {
+                domains.insert(domain, matches!(gauge.points.last(), Some((_, 1))));
+            }
+        }
+        domains
+    }
+
+    /// How long each domain and app was down, the worst first.
+    #[must_use]
+    pub fn outage_sentences(&self) -> Vec<String> {
+        let end = Duration::from_secs_f64(self.simulated_s);
+        self.outages.sentences(end)
+    }
+
     /// The outcome of a run that panicked.
     #[must_use]
     pub fn crashed(plan: &Plan, seed: u64, message: String) -> Outcome {
@@ -114,6 +140,7 @@ impl Outcome {
             counts: BTreeMap::new(),
             kinds: BTreeMap::new(),
             gauges: BTreeMap::new(),
+            outages: Outages::default(),
             why: Vec::new(),
         }
     }
@@ -183,6 +210,7 @@ pub(super) fn evaluate(run: &mut Run<'_>) -> Outcome {
         kinds: std::mem::take(&mut run.kinds),
         why: if live { Vec::new() } else { run.why() },
         gauges: run.world.observer.gauges.clone(),
+        outages: run.world.observer.outages.clone(),
     }
 }
 

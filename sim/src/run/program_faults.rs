@@ -29,6 +29,13 @@ impl Run<'_> {
         true
     }
 
+    pub(super) fn fail_ca(&mut self, lasts: Option<Duration>) -> bool {
+        self.announce("the CA cannot be reached");
+        let until = self.end_of_fault(lasts);
+        self.world.cue(Cue::FailCa(until));
+        true
+    }
+
     /// The end time of a fault that starts now: after `lasts`, or when all faults are healed if
     /// that is earlier.
     fn end_of_fault(&self, lasts: Option<Duration>) -> Duration {

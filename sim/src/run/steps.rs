@@ -198,6 +198,8 @@ impl Run<'_> {
         let done = state.done;
         if state.list == FAULTS {
             self.world.counts.faults += 1;
+        } else {
+            self.world.observer.timeline.on_operation(now);
         }
         *self.kinds.entry(step.action.name()).or_default() += 1;
         if let Some((node, ballot)) = leader

@@ -123,6 +123,10 @@ impl World {
             }
             Action::Intervene(intervention) => self.interventions.push(intervention),
             Action::Gauge(name, value) => self.observer.gauge(self.now, &name, value),
+            Action::BeginOutage(subject, cause) => {
+                self.observer.begin_outage(self.now, subject, cause);
+            }
+            Action::EndOutage(subject) => self.observer.end_outage(self.now, &subject),
             Action::Occur(name) => self.observer.occur(Occurrence::Cluster { name, node }),
         }
     }

@@ -50,6 +50,9 @@ pub(crate) fn read(plan: &Plan, step: Option<&Deploy>) -> Result<Vec<Definition>
         for app in tepui_definitions::apps(given).map_err(|error| error.to_string())? {
             let mut lists = [behave, &entry.behave].into_iter();
             let how = lists.find_map(|list| tepui_definitions::behaviour(list, app.id.as_str()));
+            if how.as_ref().is_some_and(|how| how.needs.is_some()) {
+                return Err(named("`needs` in `behave`"));
+            }
             let script = app.cmd.as_deref().and_then(|line| Script::parse(line).ok());
             all.push(Definition {
                 json: stand_in(&app).map_err(named)?,

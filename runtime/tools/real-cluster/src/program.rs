@@ -39,6 +39,8 @@ pub(crate) fn describe(how: &Behaviour, script: Option<Script>) -> String {
     #[rustfmt::skip]
     let Behaviour {
         healthy_after, never_healthy, hangs_after, runs_for, fails, stops_after,
+        // A scenario with this key is refused.
+        needs: _,
     } = *how;
     // An explicit `runs_for` overrides the script.
     let script = if runs_for.is_some() { None } else { script };

@@ -61,7 +61,7 @@ pub(crate) fn of_plan(plan: &Plan) -> BTreeSet<String> {
     #[rustfmt::skip]
     let Expect {
         eventually, at_most, at_least, on_time, after_each_fault, probes, no_overlap,
-        always: _, serving: _,
+        answering, submissions, always: _, serving: _,
     } = expect;
     let mut found = of_cluster(cluster);
     let mut schedulers = 0;
@@ -88,6 +88,8 @@ pub(crate) fn of_plan(plan: &Plan) -> BTreeSet<String> {
         ("liveness.steady", steady.is_some()),
         ("liveness.core", *core != Core::All),
         ("expect.on_time", !on_time.is_empty()),
+        ("expect.answering", !answering.is_empty()),
+        ("expect.submissions", !submissions.is_empty()),
         ("expect.no_overlap", !no_overlap.is_empty()),
         ("expect.after_each_fault", !after_each_fault.is_empty()),
         ("expect.probes", !probes.is_empty()),
@@ -120,7 +122,7 @@ fn of_apps(plan: &Plan, apps: &Apps) -> Vec<String> {
     let scenario = &plan.scenario;
     #[rustfmt::skip]
     let Apps {
-        placed, clients_at,
+        placed, clients_at, balancers, certificates_expire,
         name: _, schedulers: _, role: _, files: _, definitions: _, behave: _, settings: _,
         defaults: _,
     } = apps;
@@ -130,6 +132,8 @@ fn of_apps(plan: &Plan, apps: &Apps) -> Vec<String> {
     let keys = [
         ("placed", placed.values().any(|hosts| !hosts.is_empty())),
         ("clients_at", clients_at.is_some()),
+        ("balancers", !balancers.is_empty()),
+        ("certificates_expire", !certificates_expire.is_empty()),
         ("with cluster.scheduler", !cluster.scheduler.is_empty()),
         ("with variants", !scenario.variants.is_empty()),
         ("with agents that share a host name", shares_host),

@@ -4,11 +4,16 @@
 use crate::{failures, incidents, passes, run};
 use std::fs;
 
-const WITHOUT_FIX: [(&str, &str); 12] = [
+const WITHOUT_FIX: [(&str, &str); 16] = [
     ("app_behind_batch_work", "deployment_ms"),
+    ("certificate_expires", "because its certificate has expired"),
     (
         "checks_across_a_partition",
         "serving: /api 4: 3 of /api ready at 9",
+    ),
+    (
+        "database_takes_the_site_down",
+        "reaches a ready instance of /web",
     ),
     (
         "drain_of_the_only_instance",
@@ -19,6 +24,7 @@ const WITHOUT_FIX: [(&str, &str); 12] = [
         "2 of 6 instances of /web are ready. No offers come",
     ),
     ("hung_run_blocks_its_job", "waits for an earlier run to end"),
+    ("job_scheduler_down_at_a_scheduled_time", "job_runs_missed"),
     ("killed_while_starting", "its health check failed"),
     ("old_version_stops_too_soon", "receives SIGTERM; at worst 0"),
     ("large_job_behind_small_ones", "has not started in time"),
@@ -26,6 +32,7 @@ const WITHOUT_FIX: [(&str, &str); 12] = [
         "one_port_on_every_host",
         "port 31080 is not offered by 5 agents",
     ),
+    ("only_load_balancer_lost", "no answer for 60s from 30s on"),
     ("rack_without_power", "rack:MAX_PER:2 rule out"),
     ("site_cut_off", "serving: /shop 4: 3 of /shop ready at 126"),
     (
@@ -84,4 +91,13 @@ fn the_scenario_of_the_guide_to_sharing_passes() {
     let mut blocks = include_str!("../../../docs/sharing.md").split("```");
     let example = blocks.find_map(|block| block.strip_prefix("yaml\n"));
     assert_eq!(passes(example.unwrap(), 1).counts["tasks_preempted"], 6);
+}
+
+#[test]
+fn a_scheduler_that_returns_may_get_offers_again() {
+    let file = incidents().join("job_scheduler_down_at_a_scheduled_time.yaml");
+    let text = fs::read_to_string(file).unwrap();
+    for seed in 2..=12 {
+        passes(&text, seed);
+    }
 }

@@ -2,10 +2,13 @@
 
 mod adaptive;
 mod behaviours;
+mod domains;
 mod faults;
 mod incidents;
+mod keys;
 mod network;
 mod operators;
+mod queue;
 mod refusals;
 mod verdicts;
 mod volumes;

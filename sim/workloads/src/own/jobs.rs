@@ -4,6 +4,7 @@ use super::Agenda;
 use super::bad_hosts::BadHosts;
 use super::overlaps::Overlaps;
 use super::requests::Requests;
+use super::submissions::{GangExit, SubmissionScript, Submissions};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use tepui_jobs::{
     Answer, Config, Job, JobName, JobStatus, Jobs, Outcome, Output, Post, Request, Waiting,
     format_utc,
 };
+use tepui_queue::{self as queue, TaskKey};
 use tepui_sim::replicated::{Cue, Finding, Process, ReplicatedLogic, Users};
 use tepui_sim::scenario::Behaviour;
 use tepui_sim::units::show_duration;
@@ -49,6 +51,8 @@ pub struct JobScript {
     pub on_time: BTreeMap<JobName, Duration>,
     /// The jobs that must never have two processes running at the same time.
     pub no_overlap: BTreeSet<JobName>,
+    /// The steps and assertions of the queue.
+    pub submissions: SubmissionScript,
 }
 
 /// The settings of the scheduler that a scenario may change.
@@ -84,6 +88,7 @@ enum Due {
     Window(JobName),
     /// Check again whether the scheduler has the volumes of the first of [`JobUsers::unposted`].
     Post,
+    GangExit(GangExit),
 }
 
 /// The state of one `on_time` assertion.
@@ -116,6 +121,7 @@ struct JobUsers {
     jobs: BTreeMap<JobName, JobVersion>,
     windows: BTreeMap<JobName, Window>,
     overlaps: Overlaps,
+    submissions: Submissions,
     bad_hosts: BadHosts,
     refused: Option<Finding>,
     counts: BTreeMap<&'static str, u64>,
@@ -179,12 +185,23 @@ impl JobUsers {
     fn send_post(&mut self, cx: &mut Context<'_>, jobs: &[JobVersion]) {
         let mut posts = Vec::new();
         for (job, behaviour) in jobs {
-            let version = (Arc::clone(job), *behaviour);
+            let version = (Arc::clone(job), behaviour.clone());
             self.jobs.insert(job.name.clone(), version);
             posts.push(Post::from(Job::clone(job)));
         }
         let names = posts.iter().map(|post| post.job.name.clone()).collect();
         self.requests.push(cx, names, Request::Post(posts));
+    }
+
+    fn start_member(&mut self, cx: &mut Context<'_>, process: &Process) {
+        let mut steps = self.script.submissions.steps.values();
+        let work = steps.find(|work| work.submission.name == process.task.name);
+        let work = work.expect("only steps submit to the queue");
+        let (hosts, rng) = (&self.bad_hosts, &mut self.rng);
+        if let Some(exit) = (self.submissions).on_process_start(cx, process, work, hosts, rng) {
+            let wait = exit.at.saturating_sub(cx.now());
+            cx.wake_after(wait, self.agenda.add(Due::GangExit(exit)));
+        }
     }
 
     /// Starts watching the scheduled times of a job that was just posted.
@@ -254,6 +271,7 @@ impl Users for JobUsers {
             jobs: BTreeMap::new(),
             windows: (names.map(|name| (name.clone(), Window::default()))).collect(),
             overlaps: Overlaps::new(&settings.script.no_overlap),
+            submissions: Submissions::new(),
             bad_hosts: BadHosts::default(),
             refused: None,
             counts: BTreeMap::new(),
@@ -283,11 +301,18 @@ impl Users for JobUsers {
             Some(Due::Start) => self.post(cx, &Arc::clone(&self.script).first),
             Some(Due::Post) => self.send_posts(cx),
             Some(Due::Window(name)) => self.check_window(cx, &name),
-            None => self.requests.send(cx),
+            Some(Due::GangExit(exit)) => self.submissions.end_gang(cx, &exit),
+            None => {
+                self.requests.send(cx);
+                self.submissions.requests.send(cx);
+            }
         }
     }
 
     fn on_answer(&mut self, cx: &mut Context<'_>, id: u64, result: Result<Answer, Failure>) {
+        if self.submissions.requests.awaits(id) {
+            return self.submissions.on_answer(cx, id, result);
+        }
         // The job's scheduled times are read from the leader. If there is no leader any more, treat
         // the outcome as unknown, so that the post is retried.
         let result = result.and_then(|one| cx.leader().map(|_| one).ok_or(Failure::UnknownOutcome));
@@ -312,7 +337,10 @@ impl Users for JobUsers {
         }
     }
 
-    fn on_output(&mut self, _: &mut Context<'_>, _: u64, output: Output) {
+    fn on_output(&mut self, cx: &mut Context<'_>, _: u64, output: Output) {
+        if let Output::Queue(queue::Output::Finished { id, counts }) = output {
+            self.submissions.on_finished(cx, id, counts);
+        }
         if let Output::Ended { record, .. } = output {
             let names: &[&str] = match record.outcome {
                 Outcome::Succeeded => &["job_runs"],
@@ -329,9 +357,13 @@ impl Users for JobUsers {
     fn on_leader(&mut self, cx: &mut Context<'_>, term: u64) {
         cx.request_in(term, Request::Secrets(self.script.secrets.clone()));
         self.requests.on_leader(cx);
+        self.submissions.on_leader(cx);
     }
 
     fn on_process_start(&mut self, cx: &mut Context<'_>, process: &Process) {
+        if TaskKey::of(&process.task.task_id).is_some() {
+            return self.start_member(cx, process);
+        }
         let (due, name) = run_of(&process.task.task_id).expect("the scheduler has made the id");
         let (job, behaviour) = &self.jobs[name];
         let script = Script::parse(&job.command).ok();
@@ -349,6 +381,9 @@ impl Users for JobUsers {
 
     fn on_process_end(&mut self, cx: &mut Context<'_>, process: &Process, status: Option<i32>) {
         let task_id = process.task.task_id.clone();
+        if let Some(key) = TaskKey::of(&task_id) {
+            return self.submissions.on_process_end(key, status);
+        }
         let (_, name) = run_of(&task_id).expect("the scheduler has made the id");
         self.overlaps.on_end(name, process);
         let is_async = self.jobs[name].0.is_async;
@@ -368,11 +403,19 @@ impl Users for JobUsers {
             cx.note(|| format!("deploy {}", counted(&jobs.len(), "job")));
             self.post(cx, jobs);
         }
+        if let Cue::Step(index) = cue
+            && let Some(work) = self.script.submissions.steps.get(&index)
+        {
+            self.submissions.submit(cx, work);
+        }
     }
 
     fn missing(&self, cx: &Context<'_>) -> Option<String> {
         if !self.requests.is_empty() || !self.unposted.is_empty() {
             return Some("a job has not been accepted yet".into());
+        }
+        if let Some(missing) = self.submissions.missing(cx, &self.script.submissions) {
+            return Some(missing);
         }
         let leader = cx.leader()?;
         let is_late = |why: &Waiting| {
@@ -419,7 +462,9 @@ impl Users for JobUsers {
         let windows = self.windows.iter().map(finding);
         let all = super::hints(&self.script.hints).chain(self.refused.clone());
         let overlaps = self.overlaps.findings(cx.now());
-        all.chain(windows).chain(overlaps).collect()
+        let submissions = self.submissions.findings(cx, &self.script.submissions);
+        let all = all.chain(windows).chain(overlaps);
+        all.chain(submissions).collect()
     }
 
     fn count(&self, name: &str) -> u64 {

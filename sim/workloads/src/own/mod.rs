@@ -8,13 +8,15 @@ mod bad_hosts;
 mod jobs;
 mod overlaps;
 pub(crate) mod requests;
+mod submissions;
 
 pub use crate::network::NetworkHosts;
 pub use apps::{
-    AppOrder, AppScript, AppSettings, Condition, Defects, Existing, ExistingInstances,
-    VolumeAction, VolumeOrder, refusal,
+    AppOrder, AppScript, AppSettings, Condition, Defects, DomainScript, Existing,
+    ExistingInstances, VolumeAction, VolumeOrder, refusal,
 };
 pub use jobs::{JobScript, JobSettings, JobVersion};
+pub use submissions::{SubmissionScript, Work};
 
 use std::collections::BTreeMap;
 use std::time::Duration;

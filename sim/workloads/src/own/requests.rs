@@ -40,6 +40,11 @@ impl<L: Replicated, T> Requests<L, T> {
         self.waiting.is_empty()
     }
 
+    /// Whether the response with this id is for this queue.
+    pub fn awaits(&self, id: u64) -> bool {
+        self.sent == Some(id)
+    }
+
     pub fn push(&mut self, cx: &mut Context<'_, L>, label: T, request: L::Request) {
         self.waiting.push_back((label, request));
         self.send(cx);

@@ -1,6 +1,9 @@
 //! The simulated users of the `apps` workload.
 
+mod certificates;
 mod changes;
+mod dependencies;
+mod domains;
 mod existing;
 mod faults;
 mod programs;
@@ -9,13 +12,17 @@ mod start;
 mod volumes;
 
 pub use changes::refusal;
+pub use domains::DomainScript;
 pub use existing::{Condition, Defects, Existing, ExistingInstances};
 pub use volumes::{VolumeAction, VolumeOrder};
 
 use super::Agenda;
 use super::requests::{RETRY, Requests};
 use crate::network::{NetworkHosts, POLL_TOKEN};
+use certificates::Certificates;
 use changes::{Changes, Label};
+use dependencies::Dependencies;
+use domains::Domains;
 use faults::Faults;
 use programs::Programs;
 use serde::{Deserialize, Serialize};
@@ -76,6 +83,8 @@ pub struct AppScript {
     pub serving: BTreeMap<PathId, u32>,
     /// The node from which an instance must be reachable to count as ready.
     pub clients_at: Option<String>,
+    /// The load balancers, the certificates and the assertions about domains.
+    pub domains: DomainScript,
     /// The hosts and addresses of the cluster network in the snapshot.
     pub network: NetworkHosts,
     /// Whether the cluster network must be enabled before the first definitions are deployed.
@@ -146,6 +155,8 @@ enum Due {
     Promote,
     /// Continue the operations on volumes.
     Operations,
+    /// Let the ACME client work, and check the domains again.
+    Domains,
     /// A probe times out. The number is the term of the leader that requested it.
     Timeout(u64, ProbeResult),
 }
@@ -157,7 +168,10 @@ struct AppUsers {
     agenda: Agenda<Due>,
     requests: Requests<Services, Label>,
     start: Start,
+    certificates: Certificates,
     changes: Changes,
+    dependencies: Dependencies,
+    domains: Domains,
     faults: Faults,
     network: NetworkHosts,
     programs: Programs,
@@ -208,7 +222,10 @@ impl Users for AppUsers {
             agenda: Agenda::new(Due::Start),
             requests: Requests::new(),
             start: Start::default(),
+            certificates: Certificates::default(),
             changes: Changes::default(),
+            dependencies: Dependencies::default(),
+            domains: Domains::default(),
             faults: Faults::default(),
             network: settings.script.network.clone(),
             programs,
@@ -219,6 +236,14 @@ impl Users for AppUsers {
 
     fn config(&self) -> Config {
         self.script.config.clone()
+    }
+
+    fn config_for(&self, info: &FrameworkInfo) -> Config {
+        // Without its framework, the scheduler runs all apps in its own role.
+        Config {
+            framework: Some(info.clone()),
+            ..self.config()
+        }
     }
 
     fn describe(&self, info: &mut FrameworkInfo) {
@@ -233,6 +258,7 @@ impl Users for AppUsers {
             Some(Due::Start) => self.begin(cx),
             Some(Due::Promote) => self.promote(cx),
             Some(Due::Operations) => self.attend_operations(cx),
+            Some(Due::Domains) => self.attend_domains(cx),
             Some(Due::Health(task_id)) => self.recount(cx, &task_id, "hangs"),
             Some(Due::Timeout(term, result)) => drop(cx.request_in(term, Request::Probed(result))),
             None if token == POLL_TOKEN => self.network.poll(cx),
@@ -244,6 +270,9 @@ impl Users for AppUsers {
     }
 
     fn on_answer(&mut self, cx: &mut Context<'_>, id: u64, result: Result<Answer, Failure>) {
+        if self.certificates.awaits(id) {
+            return self.on_order_recorded(cx, id, result);
+        }
         if let Some(answered) = self.requests.on_answer(cx, id, result) {
             self.on_answered(cx, answered);
             self.proceed(cx);
@@ -253,6 +282,7 @@ impl Users for AppUsers {
     fn on_output(&mut self, cx: &mut Context<'_>, term: u64, output: Output) {
         if let Output::Event(_, event) = &output {
             self.network.on_event(cx, event);
+            self.check_domains(cx);
         }
         match output {
             Output::Probe(probe) => self.probe(cx, term, probe),
@@ -284,7 +314,7 @@ impl Users for AppUsers {
     }
 
     fn on_leader(&mut self, cx: &mut Context<'_>, term: u64) {
-        cx.request_in(term, Request::Secrets(self.script.secrets.clone()));
+        cx.request_in(term, Request::Secrets(self.secrets()));
         // Store the settings only in a run from a snapshot. Only such a run uses the settings of a
         // real scheduler, and an export of the cluster may need them.
         if self.script.existing.is_some() {
@@ -315,6 +345,7 @@ impl Users for AppUsers {
         }
         if is_last {
             self.serving.forget(&id);
+            self.dependencies.forget(&id);
         }
     }
 
@@ -329,16 +360,17 @@ impl Users for AppUsers {
             Cue::Signalled(task_id) => {
                 self.stop_serving(cx, &Task::instance_of(task_id), "receives SIGTERM");
             }
-            Cue::Network if self.script.clients_at.is_some() => {
-                for task_id in cx.processes().keys() {
-                    self.recount(
-                        cx,
-                        &Task::instance_of(task_id),
-                        "is cut off from the clients",
-                    );
+            Cue::FailCa(until) => self.certificates.fail_ca(until),
+            Cue::Network => {
+                if self.script.clients_at.is_some() || !self.dependencies.is_empty() {
+                    for task_id in cx.processes().keys() {
+                        let instance = Task::instance_of(task_id);
+                        self.recount(cx, &instance, "is cut off from the clients");
+                    }
                 }
+                self.check_domains(cx);
             }
-            Cue::Step(_) | Cue::Network => {}
+            Cue::Step(_) => {}
         }
     }
 
@@ -352,6 +384,7 @@ impl Users for AppUsers {
             .or_else(|| (!is_idle).then(not_accepted))
             .or_else(|| self.serving.unsettled(cx, &self.script))
             .or_else(|| self.volumes.missing(cx))
+            .or_else(|| self.script.domains.undecided(cx))
             .or_else(|| (!self.changes.due.is_empty()).then(not_accepted))
     }
 
@@ -364,7 +397,9 @@ impl Users for AppUsers {
         let changes = self.changes.findings.iter().cloned();
         let serving = self.serving.findings(cx, &self.script);
         let all = super::hints(&self.script.hints).chain(placed);
-        all.chain(changes).chain(serving).collect()
+        let all = all.chain(changes).chain(serving);
+        let all = all.chain(self.certificate_findings(cx));
+        all.chain(self.domain_findings(cx)).collect()
     }
 
     fn count(&self, name: &str) -> u64 {

@@ -63,22 +63,22 @@ impl Programs {
             if let Some(view) = leader.app(id) {
                 self.behaviour(script, &view.definition.app);
             }
-            self.newest.insert(id.clone(), *behaviour);
+            self.newest.insert(id.clone(), behaviour.clone());
         }
     }
 
     fn behaviour(&mut self, script: &AppScript, app: &Arc<App>) -> Behaviour {
         let known = self.known.entry(app.id.clone()).or_default();
         if let Some((_, behaviour)) = known.iter().find(|(other, _)| other.same_tasks(app)) {
-            return *behaviour;
+            return behaviour.clone();
         }
         let behaviour = self
             .newest
             .get(&app.id)
             .or(script.behave.get(&app.id))
-            .copied()
+            .cloned()
             .unwrap_or_default();
-        known.push((Arc::clone(app), behaviour));
+        known.push((Arc::clone(app), behaviour.clone()));
         behaviour
     }
 }
@@ -176,7 +176,14 @@ impl AppUsers {
             program.healthy.clone(),
             is_placed,
         );
+        self.dependencies.add(task_id, &behaviour);
         self.recount(cx, task_id, "starts");
+        if self.dependencies.lacks_any(task_id) {
+            program.healthy.start = Duration::MAX;
+            if app.is_step() {
+                program.exit = program.exit.map(|(at, _)| (at, 1));
+            }
+        }
         cx.run_program(process, program);
     }
 
@@ -198,6 +205,9 @@ impl AppUsers {
         };
         let outcome = match probe.protocol {
             _ if now < healthy.start => ProbeOutcome::Failed("The connection was refused.".into()),
+            _ if self.dependencies.lacks_any(&id.task_id) => {
+                ProbeOutcome::Failed("An app that the program needs is not ready.".into())
+            }
             ProbeProtocol::Tcp => ProbeOutcome::Connected,
             ProbeProtocol::Http | ProbeProtocol::Https => ProbeOutcome::Response(Response {
                 status: match id.check {

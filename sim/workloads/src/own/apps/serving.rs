@@ -6,8 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 use tepui_core::ids::TaskId;
-use tepui_services::{AppView, PathId, Services, Task};
+use tepui_services::{AppView, PathId, Restart, Services, Task};
 use tepui_sim::node::NodeIndex;
+use tepui_sim::observe::Subject;
 use tepui_sim::replicated::{Finding, Process};
 use tepui_sim::units::show_duration;
 use tepui_workload::Census;
@@ -112,6 +113,17 @@ fn wanted(view: &AppView) -> usize {
     let tasks = view.tasks.values();
     let reachable = tasks.filter(|task| task.unreachable_since.is_none());
     reachable.count().max(1)
+}
+
+/// Whether it is an outage if the app has no ready instance.
+fn must_run(cx: &Context<'_>, id: &PathId) -> bool {
+    let Some(leader) = cx.leader() else {
+        return true;
+    };
+    let view = leader.app(id);
+    view.is_some_and(|view| {
+        wanted(&view) > 0 && view.definition.app.lifecycle.restart == Restart::Always
+    })
 }
 
 /// What `tepui why` reports about an app, prefixed with a full stop.
@@ -319,14 +331,38 @@ impl AppUsers {
     /// Updates whether a task is ready. `what` describes the cause, in case it has stopped being
     /// ready.
     pub(super) fn recount(&mut self, cx: &mut Context<'_>, task_id: &TaskId, what: &str) {
+        let Some(instance) = self.serving.instances.get(task_id) else {
+            return;
+        };
+        let app = instance.app.clone();
+        let host = instance.host;
+        let is_whole = instance.unstarted == 0 && !instance.is_stopping;
+        let works = is_whole && instance.healthy.contains(&cx.now());
+        let lacked = (self.dependencies).check(cx, task_id, host, instance.healthy.start);
+        let responds = works && lacked.is_none();
+        match lacked {
+            Some(needed) if works => {
+                let what = format!("reaches no ready instance of {needed}");
+                self.update_count(cx, task_id, false, &what);
+            }
+            _ => self.update_count(cx, task_id, responds, what),
+        }
+        if (self.dependencies).set_responding(&app, task_id, host, responds) {
+            for dependant in self.dependencies.dependants(&app) {
+                self.recount(cx, &dependant, "hangs");
+            }
+            self.check_domains(cx);
+        }
+    }
+
+    fn update_count(&mut self, cx: &mut Context<'_>, task_id: &TaskId, responds: bool, what: &str) {
         let serving = &mut self.serving;
         let now = cx.now();
         let Some(instance) = serving.instances.get_mut(task_id) else {
             return;
         };
         let is_reached = (serving.clients).is_none_or(|node| cx.are_linked(node, instance.host));
-        let is_whole = instance.unstarted == 0 && !instance.is_stopping;
-        let serves = is_reached && is_whole && instance.healthy.contains(&now);
+        let serves = is_reached && responds;
         if std::mem::replace(&mut instance.serves, serves) == serves {
             return;
         }
@@ -342,7 +378,18 @@ impl AppUsers {
             cx.note(|| format!("{task_id} on {host} is healthy: {count} of {app} ready"));
             cx.occur("new-instance-serves");
         }
-        let Some(least) = self.script.serving.get(app).map(|least| *least as usize) else {
+        let least = self.script.serving.get(app).map(|least| *least as usize);
+        let floor = least.unwrap_or(1).max(1);
+        let subject = || Subject::App {
+            id: app.to_string(),
+            least: floor,
+        };
+        if serves && count == floor {
+            cx.end_outage(subject());
+        } else if !serves && count + 1 == floor && (least == Some(floor) || must_run(cx, app)) {
+            cx.begin_outage(subject(), format!("a task on {host} {what}"));
+        }
+        let Some(least) = least else {
             return;
         };
         if let Some(watched) = serving.watched.get_mut(app) {

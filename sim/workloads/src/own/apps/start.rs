@@ -101,6 +101,7 @@ impl AppUsers {
         let script = Arc::clone(&self.script);
         if cx.now().is_zero() {
             self.serving.begin(cx, &script);
+            self.certificates.begin(cx, &script.domains);
             for (app, names) in &script.placed {
                 for host in names.iter().filter_map(|name| cx.node(name)) {
                     let hosts = self.start.left.entry(app.clone()).or_default();
@@ -128,6 +129,7 @@ impl AppUsers {
             (self.requests).push(cx, Label::Start, NetworkHosts::enabling());
         }
         self.network.plan_poll(cx);
+        self.start_balancers(cx);
         for change in &script.first {
             self.send(cx, Label::Start, change.clone());
         }
