@@ -34,9 +34,16 @@ impl Bench {
         };
         bench.handle(Input::Leading(true));
         let setup = Setup::default();
+        // The last label of a domain names its group.
+        let group = |domain: &String| (domain.clone(), domain.rsplit('.').next().unwrap().into());
+        let owners = records.iter().map(|(domain, _)| group(domain)).collect();
         bench.reply(
             &Job::Queue,
-            Reply::Domains(Some(Domains { setup, records })),
+            Reply::Domains(Some(Domains {
+                setup,
+                records,
+                owners,
+            })),
         );
         bench
     }
@@ -75,6 +82,21 @@ fn domains_with_an_error_leave_room_for_new_ones_and_the_end_of_the_term_cancels
         bench.handle(Input::Leading(false));
         assert!(bench.calls.is_empty());
         assert_eq!(bench.client.deadline(), None);
+    }
+}
+
+#[test]
+fn a_group_with_many_domains_does_not_delay_another_one() {
+    for error in [None, Some(String::from("the load balancer was reloading"))] {
+        let greedy =
+            (0..200).map(|number| (format!("{number}.greedy"), CertificateOrder::default()));
+        let record = CertificateOrder {
+            error,
+            ..CertificateOrder::default()
+        };
+        let bench = Bench::new(greedy.chain([("www.shop".into(), record)]).collect());
+        assert!(bench.calls.contains_key(&Job::Attempt("www.shop".into())));
+        assert_eq!(bench.attempts(), 8);
     }
 }
 

@@ -5,7 +5,7 @@ use crate::named::NamedVolumes;
 use crate::orders::Question;
 use crate::progress::Progress;
 use crate::work::Work;
-use crate::{Capacity, Error, Name, Uncertainty, Verdict};
+use crate::{Capacity, Error, Name, Preempted, Uncertainty, Verdict};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::rc::Rc;
@@ -113,7 +113,13 @@ impl<'a> Capacity<'a> {
             .iter()
             .any(|progress| progress.work.is_held || progress.stops_at_canaries);
         let refills = refills(&subjects);
-        let prediction = self.prediction(subjects);
+        let mut prediction = self.prediction(subjects);
+        if let Verdict::FitsByPreempting(victims) = &prediction.verdict {
+            let definitions = changed.deployment.apps.iter().flat_map(|app| &app.after);
+            if let Some(why) = Preempted::outlasting(victims, definitions.map(|one| &*one.app)) {
+                prediction.verdict = Verdict::CannotTell(why);
+            }
+        }
         if !is_held || changed.is_paused || !prediction.verdict.fits() {
             return Ok(prediction);
         }

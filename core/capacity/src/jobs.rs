@@ -1,17 +1,22 @@
-//! Finds the agents that are able to run each job.
+//! Finds the agents that are able to run each job, and the jobs that a change would harm.
 
+use crate::{Capacity, Error, Verdict};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
-use tepui_core::ids::AgentId;
+use tepui_core::ids::{AgentId, FrameworkId};
 use tepui_core::resources::Scalar;
 use tepui_export::{Export, Framework};
-use tepui_jobs::Job;
+use tepui_jobs::{Job, Trigger};
+use tepui_services::Change;
 use tepui_workload::{Census, Constraint};
 
 /// The maximum number of combinations of size and constraints that are examined, because each
 /// requires a pass over all agents.
 pub const JOB_KINDS_MAX: usize = 1000;
+
+/// A preview examines this many jobs that start by themselves, the largest first.
+const CROWDED_JOBS_MAX: usize = 100;
 
 /// A job and the agents on which it can run. The job stands for all jobs of its scheduler that have
 /// the same size and constraints, and their named volumes on the same agent.
@@ -89,4 +94,59 @@ pub fn job_agents(export: &Export) -> Vec<JobAgents<'_>> {
         }
     }
     all
+}
+
+/// The names of the jobs that have a run on one of `agents`, and would not repeat it.
+#[must_use]
+pub fn runs_without_retry<'a>(export: &'a Export, agents: &[AgentId]) -> BTreeSet<&'a str> {
+    let mut names = BTreeSet::new();
+    for framework in &export.frameworks {
+        let jobs = framework
+            .jobs()
+            .into_iter()
+            .flat_map(|all| &all.definitions);
+        let fragile = Vec::from_iter(jobs.filter(|job| job.retries == 0));
+        for task in framework
+            .tasks
+            .iter()
+            .filter(|one| agents.contains(&one.agent_id))
+        {
+            let job = fragile.iter().find(|job| job.has_task(&task.id));
+            names.extend(job.map(|job| job.name.as_str()));
+        }
+    }
+    names
+}
+
+impl<'a> Capacity<'a> {
+    /// The names of the jobs that start by themselves and fit now, but would not after a change.
+    /// The change is [assumed](Self::assume) from then on.
+    ///
+    /// # Errors
+    /// As [`Capacity::predict`].
+    pub fn crowded_out_jobs(
+        &mut self,
+        scheduler: &FrameworkId,
+        change: &Change,
+    ) -> Result<Vec<&'a str>, Error> {
+        let export: &'a Export = self.agents.export;
+        let mut jobs = Vec::new();
+        for framework in &export.frameworks {
+            let Some((all, id)) = framework.jobs().zip(framework.info.id.as_ref()) else {
+                continue;
+            };
+            let all = all.definitions.iter();
+            let automatic = all.filter(|job| !job.disabled && job.trigger != Trigger::Manual);
+            jobs.extend(automatic.map(|job| (id, job)));
+        }
+        jobs.sort_by_key(|(_, job)| core::cmp::Reverse((job.gpus, job.cpus, job.mem)));
+        jobs.truncate(CROWDED_JOBS_MAX);
+        jobs.retain(|(id, job)| self.run(id, job).is_ok_and(|verdict| verdict.fits()));
+        if jobs.is_empty() {
+            return Ok(Vec::new());
+        }
+        self.assume(scheduler, change)?;
+        jobs.retain(|(id, job)| matches!(self.run(id, job), Ok(Verdict::DoesNotFit(_))));
+        Ok(jobs.into_iter().map(|(_, job)| job.name.as_str()).collect())
+    }
 }

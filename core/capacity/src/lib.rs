@@ -11,6 +11,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `change`, `outage` | turn a question into the apps that need capacity |
+//! | `impact` | what an outage means for domains, the leader and data |
 //! | `orders` | tries their orders, and reaches the verdict |
 //! | `proof` | proves that there is capacity in any order |
 //! | `work`, `progress` | the rules of one app, and its kills and launches in one order |
@@ -28,6 +29,7 @@ mod agents;
 mod available;
 mod change;
 mod edges;
+pub mod impact;
 mod jobs;
 mod named;
 mod networks;
@@ -43,7 +45,7 @@ mod verdict;
 mod work;
 
 pub use change::Prediction;
-pub use jobs::{JOB_KINDS_MAX, JobAgents, job_agents};
+pub use jobs::{JOB_KINDS_MAX, JobAgents, job_agents, runs_without_retry};
 pub use networks::{Joining, UsedNetworks};
 pub use outage::Outage;
 pub use verdict::{Cause, Error, Name, Preempted, Shortfall, Uncertainty, Verdict};
@@ -93,6 +95,7 @@ pub struct Capacity<'a> {
     /// See [`Capacity::skip_victims`].
     names_victims: bool,
     jobs: OnceCell<Vec<JobAgents<'a>>>,
+    links: OnceCell<impact::Links>,
 }
 
 impl<'a> Capacity<'a> {
@@ -146,6 +149,7 @@ impl<'a> Capacity<'a> {
             waiting_unyielding: plain(&export.waiting_unyielding()),
             names_victims: true,
             jobs: OnceCell::new(),
+            links: OnceCell::new(),
         };
         capacity.index_apps();
         Ok(capacity)
@@ -213,9 +217,20 @@ impl<'a> Capacity<'a> {
     /// failing are not counted.
     #[must_use]
     pub fn instances(&self, scheduler: &FrameworkId, id: &PathId) -> usize {
+        let app = self.index_of(scheduler, id);
+        app.map_or(0, |app| self.apps[app].instances.len())
+    }
+
+    /// Whether the app `id` exists, and is on the cluster network.
+    #[must_use]
+    pub fn is_on_network(&self, scheduler: &FrameworkId, id: &PathId) -> bool {
+        let app = self.index_of(scheduler, id);
+        app.is_some_and(|app| self.apps[app].is_on_network)
+    }
+
+    fn index_of(&self, scheduler: &FrameworkId, id: &PathId) -> Option<usize> {
         let mut apps = self.apps.iter();
-        let app = apps.find(|work| work.framework_id == *scheduler && work.name.id == id.as_str());
-        app.map_or(0, |work| work.instances.len())
+        apps.position(|work| work.framework_id == *scheduler && work.name.id == id.as_str())
     }
 
     /// The apps that have all their instances, have no rolling update in progress, and are not tied

@@ -260,14 +260,34 @@ impl Capacity<'_> {
         if outage != Outage::Loss || work.replaces_unhealthy {
             return None;
         }
-        let Some(own_delay) = work.replaces_unreachable else {
+        let Some(delays) = self.delays_after_loss(work, count) else {
             return Some(format!(
                 "It waits for {host}, because its unreachableStrategy is disabled."
             ));
         };
+        let total = delays
+            .iter()
+            .fold(Duration::ZERO, |sum, one| sum.saturating_add(one.0));
+        let (_, setting) = delays.into_iter().max()?;
+        let minutes = total.as_secs().div_ceil(60);
+        if total <= REPLACED_WITHIN {
+            return None;
+        }
+        Some(format!(
+            "It waits up to {minutes} minutes for {host}, because of {setting}."
+        ))
+    }
+
+    /// The delays before an app's instances on `count` lost agents are replaced, each with the
+    /// setting that causes it. `None` if the app waits for its agents.
+    pub(crate) fn delays_after_loss(
+        &self,
+        work: &Work,
+        count: usize,
+    ) -> Option<Vec<(Duration, &'static str)>> {
         let settings = &self.agents.export.settings;
         let mut delays = Vec::from([
-            (own_delay, "its unreachableStrategy"),
+            (work.replaces_unreachable?, "its unreachableStrategy"),
             (settings.agent_timeout(), "--agent_ping_timeout"),
         ]);
         if let Some(timeout) = settings.mass_failure_timeout
@@ -280,17 +300,7 @@ impl Capacity<'_> {
             let delay = limit.interval().saturating_mul(others);
             delays.push((delay, "--agent_removal_rate_limit"));
         }
-        let total = delays
-            .iter()
-            .fold(Duration::ZERO, |sum, one| sum.saturating_add(one.0));
-        let (_, setting) = delays.into_iter().max()?;
-        let minutes = total.as_secs().div_ceil(60);
-        if total <= REPLACED_WITHIN {
-            return None;
-        }
-        Some(format!(
-            "It waits up to {minutes} minutes for {host}, because of {setting}."
-        ))
+        Some(delays)
     }
 
     fn jobs_without_agents(&self, lost: &BTreeSet<usize>) -> Vec<Shortfall> {

@@ -19,11 +19,12 @@ use tepui_core::rng::Rng;
 use tepui_core::scheduler::Event;
 use tepui_core::scheduler::replicated::{Entries, Replicated, Step};
 use tepui_core::time::{Now, Time, Wall};
-use tepui_export::{Agent, AgentState, Apps, Export, Framework, Scheduler, Task};
+use tepui_export::{Agent, AgentState, Apps, Daemon, Export, Framework, Scheduler, Task};
 use tepui_services::{
     App, AppChange, Change, Config, GroupUpdate, GroupVolume, Mode, Output, PathId, Request,
     Services, UnreachableStrategy, UpgradeStrategy,
 };
+use tepui_services::{Listener, Publication, Site, TargetPort};
 use tepui_workload::{
     Constraint, Container, ContainerKind, Defaults, DiskKind, Mount, PersistentVolume,
     SecretVersions, Volume, VolumeSource,
@@ -83,6 +84,31 @@ pub fn with_port(mut app: App, port: u16) -> App {
     app.ports[0].service_port = port;
     app.require_ports = true;
     app
+}
+
+/// Publishes a port of the app under a domain.
+#[must_use]
+pub fn published(app: App, domain: &str) -> App {
+    let mut app = with_port(app, 0);
+    app.require_ports = false;
+    app.routing.published.push(Publication {
+        listener: Listener::Domain(Site {
+            domain: domain.into(),
+            ..Site::default()
+        }),
+        target: TargetPort::First,
+    });
+    app
+}
+
+/// A master or a load balancer that answers, on the host of the agent with this number.
+#[must_use]
+pub fn daemon_on(number: usize) -> Daemon {
+    Daemon {
+        host: format!("host{number}"),
+        agents: Vec::from([agent_id(number)]),
+        answers: true,
+    }
 }
 
 /// Adds a persistent volume on the root disk.
@@ -206,6 +232,7 @@ pub fn add_batch(export: &mut Export, agents: &[usize]) {
         is_preempted: false,
         group: None,
         mounts: Vec::new(),
+        grace: Duration::ZERO,
     };
     let framework = Framework {
         info: Arc::new(FrameworkInfo {
@@ -396,6 +423,7 @@ impl Cluster {
                 is_preempted: false,
                 group: None,
                 mounts: info.mounts.iter().map(|one| one.name.clone()).collect(),
+                grace: info.kill_grace.unwrap_or_default(),
             };
             self.report(&task, TaskState::Running);
             self.tasks.insert(task.id.clone(), task);

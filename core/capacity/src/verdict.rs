@@ -6,12 +6,14 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt;
+use core::time::Duration;
 use tepui_core::ids::{AgentId, FrameworkId, TaskId};
+use tepui_core::placement::PREEMPTION_GRACE_MAX;
 use tepui_core::resources::{ConversionError, Role};
 use tepui_core::wire::DecodeError;
-use tepui_core::words::counted;
+use tepui_core::words::{counted, rounded_up};
 use tepui_export::{Export, Framework, Gap, Task};
-use tepui_services::PathId;
+use tepui_services::{App, PathId};
 use thiserror::Error;
 
 /// The result of a prediction.
@@ -49,6 +51,8 @@ pub struct Preempted {
     pub agent_id: AgentId,
     /// That agent's host name.
     pub host: String,
+    /// How long the task may take to stop.
+    pub grace: Duration,
 }
 
 impl Preempted {
@@ -73,7 +77,26 @@ impl Preempted {
             role: task.role().cloned().unwrap_or_default(),
             agent_id: task.agent_id.clone(),
             host: agent.map_or_else(String::new, |agent| agent.info.hostname.clone()),
+            grace: task.grace.min(PREEMPTION_GRACE_MAX),
         }
+    }
+
+    /// An uncertainty if one of these tasks may take longer to stop than the deployment of one of
+    /// the `apps` may wait for a ready instance.
+    pub fn outlasting<'a>(
+        all: &[Preempted],
+        apps: impl IntoIterator<Item = &'a App>,
+    ) -> Option<Uncertainty> {
+        let slowest = all.iter().max_by_key(|one| one.grace)?;
+        let is_short = |deadline: Duration| deadline <= slowest.grace;
+        let mut apps = apps.into_iter();
+        let app = apps.find(|app| app.rollout.deadline.is_some_and(is_short))?;
+        let work = slowest.work.clone();
+        Some(Uncertainty::SlowVictim(
+            app.id.to_string(),
+            work,
+            slowest.grace,
+        ))
     }
 
     /// Names tasks for a sentence, as in `3 preemptible tasks (2 of spark on web-1, 1 of report on
@@ -228,6 +251,8 @@ pub enum Uncertainty {
     NoVolumeHost(String),
     /// The app changes from its own volumes to named ones, and needs what is reserved beside them.
     OwnVolumes(Name),
+    /// This app's deadline may pass while a preempted task of this work uses this grace period.
+    SlowVictim(String, String, Duration),
 }
 
 /// Explains the uncertainty in complete sentences.
@@ -237,6 +262,14 @@ fn order_text(shortfalls: &[Shortfall]) -> String {
         Some(one) => format!("{text} In one order, {} waits. {}", one.name, one.why),
         None => text.into(),
     }
+}
+
+fn slow_victim_text(app: &str, work: &str, grace: Duration) -> String {
+    format!(
+        "{app} fits only by stopping a task of {work}, which may take {}. Raise its \
+         rollout.deadlineSeconds above that.",
+        rounded_up(grace)
+    )
 }
 
 const DEPENDS_ON_STEPS: &str =
@@ -334,6 +367,7 @@ impl fmt::Display for Uncertainty {
                 "{name} may fit into what is reserved beside its own volumes. `tepui rehearse` \
                  simulates that."
             ),
+            Uncertainty::SlowVictim(app, work, grace) => slow_victim_text(app, work, *grace),
             Uncertainty::NoVolumeHost(name) => format!("The volume {name} has no host yet."),
             Uncertainty::HiddenLoad => String::from(
                 "Work that is waiting, or that you are not allowed to see, would compete for \

@@ -561,7 +561,7 @@ impl Work {
     }
 }
 
-fn is_late(task: &Task, now: Wall) -> bool {
+pub fn is_late(task: &Task, now: Wall) -> bool {
     let has_passed = task.passed_readiness_check
         && task
             .health
@@ -573,7 +573,7 @@ fn is_late(task: &Task, now: Wall) -> bool {
             .is_some_and(|start| now.0 - start.0 > READY_WITHIN_MS)
 }
 
-fn kills_from_scheduler(check: &HealthCheck) -> bool {
+pub fn kills_from_scheduler(check: &HealthCheck) -> bool {
     !check.protocol.is_by_agent() && check.max_consecutive_failures > 0
 }
 

@@ -12,6 +12,7 @@
 //! | `waiting` | sums up the resources that such work still waits for |
 //! | `preemption` | claims, held capacity, and the tasks that may be preempted |
 //! | `procedures` | the agents, apps and volumes on which running procedures work |
+//! | `topology` | where masters, load balancers and backups are |
 //! | `file` | the file format |
 #![no_std]
 
@@ -25,17 +26,20 @@ mod hide;
 mod preemption;
 mod procedures;
 mod take;
+mod topology;
 mod waiting;
 
 pub use gap::Gap;
 pub use preemption::{Claim, Claimant, Group, plain};
 pub use procedures::Procedures;
 pub use take::{APPS_PREFIX, Everything, JOBS_PREFIX, Recorded, Source, Viewer, without_program};
+pub use topology::{BackupCopy, Daemon, Topology};
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::ids::{AgentId, ExecutorId, TaskId};
 use tepui_core::master::leading;
@@ -86,6 +90,9 @@ pub struct Export {
     /// What the running procedures work on.
     #[serde(default)]
     pub procedures: Procedures,
+    /// `None` in an export from release 0.3.0, or from a recording.
+    #[serde(default)]
+    pub topology: Option<Topology>,
 }
 
 /// An agent, as it appears in an export of the cluster.
@@ -160,6 +167,9 @@ pub struct Task {
     /// The full names of the named volumes that the task mounts, which bind it to its agent.
     #[serde(default)]
     pub mounts: Vec<String>,
+    /// How long the task may take to stop.
+    #[serde(default)]
+    pub grace: Duration,
 }
 
 /// An executor.

@@ -1,6 +1,7 @@
 //! Creates an export from a leading master.
 
 use crate::preemption::{Group, groups};
+use crate::topology::Members;
 use crate::{
     Agent, AgentState, Apps, Executor, Export, Framework, Gap, Scheduler, Task, entries_of,
 };
@@ -69,6 +70,7 @@ pub struct Source {
     schedulers: SchedulerRecords,
     secrets: SharedMap<String, Secret>,
     host_agents: BTreeSet<AgentId>,
+    members: Members,
     /// The name of an app scheduler that lacks [`APPS_PREFIX`].
     apps_name: Option<String>,
     /// The state of each scheduler from its own flight recording. `Some` only if the master is
@@ -100,6 +102,7 @@ impl Source {
             schedulers: registry.schedulers().clone(),
             secrets: SharedMap::clone(&registry.access().secrets),
             host_agents: crate::procedures::host_agents(node),
+            members: Members::of(node),
             apps_name: None,
             recorded: None,
         })
@@ -136,6 +139,10 @@ impl Source {
             ..Export::default()
         };
         export.add_agents(&self.snapshot);
+        // A recording has neither the marks of load balancers nor the records of backups.
+        if self.recorded.is_none() {
+            export.add_masters(&self.members);
+        }
         export.procedures.host_agents.clone_from(&self.host_agents);
         let mut hidden = BTreeSet::new();
         for part in &self.snapshot.frameworks {
@@ -245,6 +252,7 @@ impl Export {
                 .insert(Gap::SchedulerSettings(framework.name.clone()));
             default_settings(framework)
         });
+        self.add_balancers_and_backups(&entries, viewer)?;
         if export::has_procedures(&entries) {
             let services = Services::of_entries(&config, self.taken_at, &entries)?;
             self.add_volume_procedures(&services, viewer);
@@ -440,6 +448,7 @@ fn task(part: &TaskPart, groups: &BTreeMap<&str, Group>) -> Task {
         is_preempted: false,
         group: group_of(info).and_then(|name| groups.get(name).copied()),
         mounts: info.mounts.iter().map(|one| one.name.clone()).collect(),
+        grace: info.kill_grace.unwrap_or_default(),
     }
 }
 
@@ -473,7 +482,7 @@ pub fn without_program(job: &Job) -> Job {
         executor_flags: _,
         task_data: _,
         epsilon,
-        retries: _,
+        retries,
         retry_delay: _,
         time_limit: _,
         catch_up: _,
@@ -500,6 +509,7 @@ pub fn without_program(job: &Job) -> Job {
     bare.gpus = *gpus;
     bare.revocable = *revocable;
     bare.epsilon = *epsilon;
+    bare.retries = *retries;
     bare.disabled = *disabled;
     bare.high_priority = *high_priority;
     if !job.mounts().is_empty() {

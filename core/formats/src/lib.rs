@@ -19,6 +19,7 @@ mod files;
 mod hints;
 pub mod marathon;
 mod mounts;
+mod moves;
 pub mod options;
 pub mod short;
 mod task_id;
@@ -28,6 +29,7 @@ pub use files::{
     write_job,
 };
 pub use hints::Hints;
+pub use moves::{Move, stage_moves};
 pub use task_id::TaskIdParts;
 
 /// Ends the error for an invalid mode of a secret file.

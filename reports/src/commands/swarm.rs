@@ -42,6 +42,7 @@ const SWARMS: &[&str] = &[
     "sim/schedulers/scenarios/operator/routing.yaml",
     "sim/schedulers/scenarios/operator/sharing.yaml",
     "sim/schedulers/scenarios/operator/steps.yaml",
+    "sim/schedulers/scenarios/operator/teams.yaml",
     "sim/schedulers/scenarios/operator/volumes.yaml",
     "sim/schedulers/scenarios/services/adaptive.yaml",
     "sim/schedulers/scenarios/services/adaptive_long.yaml",

@@ -6,97 +6,50 @@ use crate::list::{ListRequest, first, term};
 use crate::session::{Session, encoded};
 use crate::text::{command, counted};
 use crate::things::volumes;
-use serde::de::DeserializeOwned;
 use std::time::Duration;
-use tepui_api::faults::notes::{OFFERS_HOARDED, TASKS_FAILED, UNCHECKED};
+use tepui_api::faults::notes::{OFFERS_HOARDED, TASKS_FAILED};
+use tepui_api::faults::scheduled::{self, Coverage, Unread};
 use tepui_api::faults::sharing::OFFERS_HELD;
 use tepui_api::faults::{Fault, operations};
 use tepui_api::model::Family;
 use tepui_api::query::LIMIT_MAX;
-use tepui_api::schedulers::{
-    AppsWithAlerts, Job, Rows, Scheduler, TROUBLED_APPS, TROUBLED_JOBS, TROUBLED_MAX, named_volumes,
-};
+use tepui_api::schedulers::named_volumes;
 use tepui_api::text::ended;
 use tepui_api::view::{AgentRow, ClaimRow, List, OperationRow, Overview, TaskRow};
 
 /// Adds the problems and notes of apps, jobs and failed tasks to an overview. Each scheduler must
-/// respond within `timeout`. The master and a scheduler may both report the same app;
-/// [`tepui_api::faults::merge`] removes such duplicates.
+/// respond within `timeout`.
 pub fn complete(
     session: &mut Session<'_, '_>,
     view: &mut Overview,
     timeout: Duration,
-) -> Result<(), Failure> {
+) -> Result<Coverage, Failure> {
     if view.masters.leader.is_none() {
-        return Ok(());
+        return Ok(Coverage::default());
     }
-    let mut unchecked = Vec::new();
     let usual = std::mem::replace(&mut session.timeout, timeout);
-    let apps = lists::<AppsWithAlerts>(
-        session,
-        "apps",
-        TROUBLED_APPS,
-        |list| &list.rows.scheduler,
-        &mut unchecked,
-    );
-    for list in apps {
-        list.report(view, session.now());
-        let framework_id = encoded(&list.rows.scheduler.framework_id);
+    let now = session.now();
+    let coverage = scheduled::add(view, now, &mut |path| {
+        session.get(path).map_err(|failure| match failure.code {
+            code::MISSING => Unread::NoScheduler,
+            code::REFUSED => Unread::Denied(failure.message),
+            _ => Unread::Failed(failure.message),
+        })
+    });
+    for scheduler in &coverage.of_apps {
+        let framework_id = encoded(&scheduler.framework_id);
         let path = format!("operations?limit={LIMIT_MAX}&framework={framework_id}");
         // The scheduler has just answered, so a failure means that it has no operations yet.
         if let Ok(found) = session.view::<List<OperationRow>>(&path) {
-            view.notes
-                .extend(operations::notes(&found.items, session.now()));
+            view.notes.extend(operations::notes(&found.items, now));
         }
-        let scheduler = &list.rows.scheduler;
         if let Ok(all) = volumes::matching(session, &scheduler.framework_id, "") {
             view.notes.extend(named_volumes::notes(&all, scheduler));
         }
     }
-    let jobs = lists::<Rows<Job>>(
-        session,
-        "jobs",
-        TROUBLED_JOBS,
-        |rows| &rows.scheduler,
-        &mut unchecked,
-    );
-    for rows in jobs {
-        rows.report(view);
-    }
     session.timeout = usual;
-    // A disconnected scheduler is already reported as a problem.
-    if view.faults.iter().all(|fault| fault.id != "framework_away") {
-        view.notes.append(&mut unchecked);
-    }
     view.notes.extend(failed(session, view)?);
-    Ok(())
-}
-
-/// Fetches a list from each scheduler, and adds a note for each scheduler that does not return it.
-fn lists<T: DeserializeOwned>(
-    session: &mut Session<'_, '_>,
-    list: &str,
-    status: &str,
-    scheduler_of: fn(&T) -> &Scheduler,
-    notes: &mut Vec<Fault>,
-) -> Vec<T> {
-    let mut read = |framework: &str| {
-        let query = format!("status={status}&limit={TROUBLED_MAX}");
-        let path = format!("{list}?{query}&framework={}", encoded(framework));
-        let read = session.view::<T>(&path);
-        if let Some(failure) = read.as_ref().err().filter(|why| why.code != code::MISSING) {
-            let text = format!("The {list} are left out: {}", failure.message);
-            notes.push(Fault::warning(UNCHECKED, &text, &[list]));
-        }
-        read.ok()
-    };
-    let Some(first) = read("") else {
-        return Vec::new();
-    };
-    let others = scheduler_of(&first).others.iter();
-    let mut all: Vec<_> = others.filter_map(|(id, _)| read(id)).collect();
-    all.insert(0, first);
-    all
+    Ok(coverage)
 }
 
 /// Returns a note about the tasks that failed in the last hour, if any. Most such failures need no

@@ -5,15 +5,15 @@ use crate::contexts::{To, target};
 use crate::failure::{Failure, code};
 use crate::leader::{self, State};
 use crate::session::{Session, TIMEOUT};
-use crate::status::{NO_LEADER, sentence};
-use crate::text::plain;
+use crate::status::sentence;
+use crate::text::{counted, plain};
 use crate::world::Environment;
 use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser};
 use std::fmt::Write;
 use std::time::Duration;
-use tepui_api::faults::notes::NOTES;
-use tepui_api::faults::{Fault, Severity, meanings, merge};
+use tepui_api::faults::notes::{NOTES, UNCHECKED};
+use tepui_api::faults::{Fault, NO_LEADER, Severity, meanings, merge};
 
 /// How long the check waits for a scheduler's list of apps or jobs. It is short because monitoring
 /// tools often time out after 10 s.
@@ -118,7 +118,14 @@ fn check(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(Level, String)
     {
         return Err(absence.failure);
     }
-    attention::complete(session, &mut view, SCHEDULER_TIMEOUT)?;
+    let coverage = attention::complete(session, &mut view, SCHEDULER_TIMEOUT)?;
+    let unchecked = coverage
+        .unchecked(true)
+        .filter(|id| flags.wants(id))
+        .count();
+    // A caller without a scheduler's password has never had its conditions checked.
+    let is_unknown = coverage.unchecked(false).any(|id| flags.wants(id))
+        && !flags.ignore.iter().any(|id| id == UNCHECKED);
     let now = session.now();
     let all = view.faults.iter().chain(&view.notes);
     let mut faults: Vec<Fault> = all
@@ -130,6 +137,7 @@ fn check(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(Level, String)
     // In Nagios' format, `|` separates the text from the performance data.
     let text = |fault: &Fault| sentence(fault, now).replace('|', "/");
     let mut out = match &*faults {
+        [] if unchecked > 0 => format!("{} could not be checked", counted(unchecked, "conditions")),
         [] => "no condition needs an operator".to_string(),
         [one] => text(one),
         [first, rest @ ..] => format!("{}; and {} more", text(first), rest.len()),
@@ -174,7 +182,11 @@ fn check(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(Level, String)
             }
         }
     }
-    Ok((Level::of(&faults), plain_lines(&out)))
+    let level = match Level::of(&faults) {
+        Level::Ok if is_unknown => Level::Unknown,
+        level => level,
+    };
+    Ok((level, plain_lines(&out)))
 }
 
 /// Removes control characters, except newlines.

@@ -108,6 +108,9 @@ pub enum Command {
     /// Manage secrets and configuration files for apps and jobs.
     #[command(alias = "secrets")]
     Secret(Box<crate::act::secrets::Flags>),
+    /// Send a message to a webhook, Slack or ntfy when a problem begins or ends.
+    #[command(alias = "notifications")]
+    Notify(Box<crate::act::notify::Flags>),
     /// Show or enable the cluster network. On it, apps reach each other by name.
     Network(Box<network::Flags>),
     /// List, add and remove the hosts that run a load balancer.
@@ -120,6 +123,8 @@ pub enum Command {
     Acme(Box<acme::Flags>),
     #[command(flatten)]
     Admin(admin::Command),
+    /// Show what the loss of each host, rack and zone would do to domains, the leader and data.
+    Risks(Box<crate::risks::Flags>),
     /// Check cluster health, with Nagios exit codes.
     Check(Box<check::Flags>),
     /// Show metrics under their Mesos names.
@@ -226,11 +231,24 @@ pub(crate) fn with(
     run: impl FnOnce(&mut Session<'_, '_>) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let target = target(to, around)?;
-    run(&mut Session {
+    let done = run(&mut Session {
         around,
         target,
         timeout: TIMEOUT,
-    })
+    });
+    match (done, around.unanswered.take()) {
+        // The command has not found a name, but could not look everywhere.
+        (Err(failure), Some((_, unanswered)))
+            if failure.code == code::MISSING && failure.cause.is_none() =>
+        {
+            let message = format!("cannot look up that name: {}", unanswered.message);
+            Err(Failure {
+                message,
+                ..unanswered
+            })
+        }
+        (done, _) => done,
+    }
 }
 
 fn dispatch(command: &Command, around: &mut Environment<'_>) -> Result<(), Failure> {
@@ -253,6 +271,7 @@ fn dispatch(command: &Command, around: &mut Environment<'_>) -> Result<(), Failu
         Command::Top(flags) => with(around, &flags.to, top::run),
         Command::Why(flags) => with(around, &flags.to, |at| why::run(at, flags)),
         Command::Events(flags) => with(around, &flags.to, |at| events::run(at, flags)),
+        Command::Risks(flags) => with(around, &flags.to, |at| crate::risks::run(at, flags)),
         Command::Search(flags) => with(around, &flags.to, |at| search::run(at, flags)),
         Command::Logs(flags) => with(around, &flags.to, |at| logs::run(at, flags)),
         Command::Ls(flags) => with(around, &flags.to, |at| files::list(at, flags)),
@@ -282,6 +301,7 @@ fn dispatch(command: &Command, around: &mut Environment<'_>) -> Result<(), Failu
         Command::Quota(flags) => with(around, &flags.to, |at| quota::quota(at, flags)),
         Command::Weights(flags) => with(around, &flags.to, |at| quota::weights(at, flags)),
         Command::Maintenance(flags) => with(around, &flags.to, |at| maintenance::run(at, flags)),
+        Command::Notify(flags) => with(around, &flags.to, |at| crate::act::notify::run(at, flags)),
         Command::Secret(flags) => with(around, &flags.to, |at| crate::act::secrets::run(at, flags)),
         Command::Network(flags) => with(around, &flags.to, |at| network::run(at, flags)),
         Command::Balancer(flags) => with(around, &flags.to, |at| balancer::run(at, flags)),

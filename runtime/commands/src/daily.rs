@@ -87,6 +87,7 @@ fn within<T>(
     let out = io::stdout();
     let is_terminal = out.is_terminal();
     let done = work(&mut Environment {
+        unanswered: None,
         world: &mut world,
         out: &mut BufWriter::new(out.lock()),
         errors: &mut io::stderr(),
@@ -137,6 +138,11 @@ struct Outside {
 }
 
 impl World for Outside {
+    fn has_piped_input(&self) -> bool {
+        let input = io::stdin();
+        !input.is_terminal() && rustix::io::ioctl_fionread(&input).is_ok_and(|bytes| bytes > 0)
+    }
+
     fn send(&mut self, text: &str, request: &Request<'_>) -> Result<Reply, Unreachable> {
         let masters: Masters = match self.latest.take() {
             Some((latest, masters)) if latest == text => masters,

@@ -51,6 +51,7 @@ mod pace;
 mod program;
 mod raw;
 mod recall;
+mod risks;
 mod search;
 mod session;
 mod short;

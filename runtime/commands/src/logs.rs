@@ -19,6 +19,7 @@ use source::{Line, Source};
 use std::time::Duration;
 use tepui_api::model::Family;
 use tepui_api::view::{TaskDetail, TaskRow};
+use tepui_core::access::{Action, Object};
 
 /// The interval at which tasks are polled for new output.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -186,6 +187,12 @@ impl Log {
         }
         Ok(())
     }
+}
+
+fn has_lost_access(session: &mut Session<'_, '_>, logs: &[Log]) -> bool {
+    let rights = crate::act::secrets::own_rights(session);
+    let mut apps = logs.iter().filter_map(|log| log.task.app_id.as_deref());
+    apps.any(|app| !rights.allows(Action::ViewApps, &Object::app(app)))
 }
 
 fn has_ended(task: &TaskRow) -> bool {
@@ -411,6 +418,12 @@ fn follow_app(
         let tasks = match meant(session, flags) {
             Ok(all) => all.tasks,
             Err(failure) if failure.code == code::REFUSED => return Err(failure),
+            // An app that the caller may no longer see looks like one that was destroyed.
+            Err(failure) if failure.code == code::MISSING && has_lost_access(session, logs) => {
+                let text =
+                    "you no longer have the permission to read this output: see `tepui whoami`";
+                return Err(Failure::new(code::REFUSED, text));
+            }
             Err(_) => continue,
         };
         let is_same = |log: &Log, task: &TaskRow| {

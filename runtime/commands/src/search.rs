@@ -49,6 +49,17 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
     let words = flags.words.join(" ");
     let body = session.get(&format!("search?q={}", encoded(&words)))?;
     let found: Search = session.parsed(&body)?;
+    if found.total() == 0 && !found.unchecked.is_empty() {
+        let why = plain(&found.unchecked.join(" ")).into_owned();
+        let text = format!(
+            "cannot tell whether anything matches {}. {why}",
+            plain(&words)
+        );
+        return Err(Failure::new(crate::failure::code::FAILED, text));
+    }
+    for why in &found.unchecked {
+        session.hint(format_args!("{}", plain(why)));
+    }
     if found.total() == 0 {
         return Err(Failure::missing(format!(
             "nothing matches {}",

@@ -97,7 +97,21 @@ impl Session<'_, '_> {
 
     /// Reads an API path and returns the raw body.
     pub fn get(&mut self, path: &str) -> Result<Vec<u8>, Failure> {
-        self.read(&format!("{API}{path}"), None)
+        let body = self.read(&format!("{API}{path}"), None);
+        let first = path.split(['/', '?']).next();
+        if let Some(list) = ["apps", "jobs"]
+            .into_iter()
+            .find(|list| first == Some(list))
+        {
+            let unanswered = &mut self.around.unanswered;
+            match &body {
+                Err(failure) if [code::FAILED, code::NO_MASTER].contains(&failure.code) => {
+                    *unanswered = Some((list, failure.clone()));
+                }
+                _ => drop(unanswered.take_if(|(earlier, _)| *earlier == list)),
+            }
+        }
+        body
     }
 
     /// Sends a GET request for an API path, and parses the JSON response.

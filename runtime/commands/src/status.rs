@@ -13,16 +13,13 @@ use crate::things::write_json;
 use clap::Args;
 use serde_json::{Map, Value, json};
 use std::time::Duration;
-use tepui_api::faults::{BACKUP_PROBLEM, Fault, Severity, meanings, merge};
+use tepui_api::faults::{BACKUP_PROBLEM, Fault, NO_LEADER, Severity, meanings, merge};
 use tepui_api::model::{AgentState, TaskState};
 use tepui_api::schedulers::{
     CERTIFICATE_PROBLEM, DATA_CONFLICT, DATA_UNAVAILABLE, NETWORK_PROBLEM, ROUTE_NOT_SERVED,
 };
 use tepui_api::time::Moment;
 use tepui_api::view::Overview;
-
-/// The id of the problem that reports a missing leader.
-pub const NO_LEADER: &str = "no_leader";
 
 /// How long `tepui status` waits for a scheduler's list of apps or jobs.
 const SCHEDULER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -70,21 +67,29 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
 /// overview reflects.
 fn show(session: &mut Session<'_, '_>, state: &State, is_json: bool) -> Result<String, Failure> {
     let mut view = state.view.clone();
-    attention::complete(session, &mut view, SCHEDULER_TIMEOUT)?;
+    let coverage = attention::complete(session, &mut view, SCHEDULER_TIMEOUT)?;
+    let unchecked = Vec::from_iter(coverage.unchecked(true));
     merge(&mut view.faults);
     if is_json {
         // Start from the raw JSON, since a newer master may send more fields.
         let mut json: Map<String, Value> = session.parsed(&state.body)?;
         json.insert("faults".into(), json!(view.faults));
         json.insert("notes".into(), json!(view.notes));
+        if !unchecked.is_empty() {
+            json.insert("unchecked".into(), json!(unchecked));
+        }
         write_json(session, Value::Object(json).to_string().as_bytes())?;
     } else {
-        write_overview(session, &view)?;
+        write_overview(session, &view, unchecked.len())?;
     }
     Ok(state.view.at.to_string())
 }
 
-fn write_overview(session: &mut Session<'_, '_>, view: &Overview) -> Result<(), Failure> {
+fn write_overview(
+    session: &mut Session<'_, '_>,
+    view: &Overview,
+    unchecked: usize,
+) -> Result<(), Failure> {
     let now = session.now();
     let name = match &*view.cluster {
         "" => session
@@ -123,13 +128,20 @@ fn write_overview(session: &mut Session<'_, '_>, view: &Overview) -> Result<(), 
         Severity::Warning => ("!", Tone::Warning),
     };
     let mut found: Vec<_> = others.map(|fault| (sign(fault), fault)).collect();
-    if found.is_empty() && agents > 0 && has_leader {
+    let conditions = meanings().count();
+    if unchecked > 0 {
+        let text =
+            format!("Not all was checked: {unchecked} of {conditions} conditions are unknown.");
+        session.say(format_args!(
+            "{}",
+            toned(&text, Tone::Warning, session.around.has_colour)
+        ))?;
+    } else if found.is_empty() && agents > 0 && has_leader {
         let verdict = if view.notes.is_empty() {
             "All is well"
         } else {
             "No problems"
         };
-        let conditions = meanings().count();
         session.say(format_args!(
             "{verdict}: {conditions} conditions were checked."
         ))?;

@@ -93,6 +93,11 @@ pub trait World {
     /// Keeps Ctrl-C and SIGTERM from ending the process. [`World::interrupts`] then counts them.
     fn catch_interrupts(&mut self) {}
 
+    /// Whether standard input is a pipe or a file with unread data.
+    fn has_piped_input(&self) -> bool {
+        false
+    }
+
     /// How often the process was interrupted since [`World::catch_interrupts`].
     fn interrupts(&mut self) -> usize {
         0
@@ -135,6 +140,8 @@ pub struct Environment<'a> {
     /// Returns the definition of the program's command line, with all subcommands and flags. Shell
     /// completions and man pages are generated from it.
     pub program: fn() -> clap::Command,
+    /// The list, `apps` or `jobs`, whose scheduler has failed to answer, and that failure.
+    pub unanswered: Option<(&'static str, crate::failure::Failure)>,
 }
 
 impl fmt::Debug for Environment<'_> {

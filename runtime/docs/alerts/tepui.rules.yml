@@ -14,8 +14,9 @@ groups:
           description: >-
             Tasks keep running, but no new ones can start. 'tepui masters' shows which masters
             are reachable.
+      # These two rules cover every other condition of 'tepui check'.
       - alert: TepuiFault
-        expr: tepui_faults{severity="critical"} > 0
+        expr: tepui_faults{severity="critical", condition!="no_leader"} > 0
         for: 1m
         labels:
           severity: critical
@@ -30,6 +31,14 @@ groups:
         annotations:
           summary: "{{ $labels.condition }}: {{ $value }} affected"
           description: "For details, run 'tepui status' or open the web UI on any master."
+      - alert: TepuiUnchecked
+        expr: tepui_unchecked > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The leader cannot check the {{ $labels.scheduler }}"
+          description: "Their problems raise no alert meanwhile. 'tepui status' shows the cause."
       - alert: TepuiJournalSlow
         expr: >-
           histogram_quantile(0.99,

@@ -15,6 +15,7 @@ pub mod cluster;
 mod dial;
 mod failure;
 mod link;
+pub mod notify;
 mod proxy;
 pub mod secure;
 pub mod server;

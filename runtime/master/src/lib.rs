@@ -17,6 +17,7 @@ pub mod host_services;
 pub mod http;
 mod listening;
 pub mod node;
+pub mod notify;
 mod occupants;
 pub mod peers;
 mod sealing;

@@ -1,6 +1,6 @@
 //! The routes for the secrets of tasks. Values are encrypted (sealed) before they reach the log,
-//! and only [`fetch`], [`certificates`], [`sealing`], [`crate::acme_account`] and
-//! [`crate::backups`] decrypt them.
+//! and only [`fetch`], [`certificates`], [`sealing`], [`crate::acme_account`], [`crate::notify`]
+//! and [`crate::backups`] decrypt them.
 
 use crate::http::leader::to_leader;
 use crate::http::master::MasterHttp;
@@ -28,6 +28,7 @@ use tepui_http::secure::Name;
 use tepui_http::server::Routes;
 use tepui_mesos::secrets::names;
 use tepui_mesos::{protobuf, v1};
+use tepui_notify::api::SECRET as NOTIFY_SECRET;
 use tepui_process::access::{Caller, Need};
 use tepui_process::http::refusal::IntoAnswer;
 use tepui_process::http::reply::{Parameters, empty, json, text};
@@ -200,6 +201,10 @@ fn writable<'a>(caller: &Caller, name: &'a str) -> Result<&'a str, Response> {
         let why = "This secret opens the backups. Change it with `tepui backups enable`.";
         return Err(text(StatusCode::CONFLICT, why));
     }
+    if name == NOTIFY_SECRET {
+        let why = "This secret has the addresses for notifications. Change it with `tepui notify`.";
+        return Err(text(StatusCode::CONFLICT, why));
+    }
     if name == api::SEALING_SECRET {
         let why = "This secret opens the sealed values of all apps, so it cannot be changed.";
         return Err(text(StatusCode::CONFLICT, why));
@@ -210,7 +215,7 @@ fn writable<'a>(caller: &Caller, name: &'a str) -> Result<&'a str, Response> {
 /// Whether the value of this secret must not leave the masters, whatever the caller's permissions
 /// are.
 pub(crate) fn stays_on_masters(name: &str) -> bool {
-    [PLACE_SECRET, api::SEALING_SECRET].contains(&name)
+    [PLACE_SECRET, NOTIFY_SECRET, api::SEALING_SECRET].contains(&name)
 }
 
 async fn set(State(master): State<MasterHttp>, caller: Caller, head: Parts, body: Body) -> Answer {

@@ -4,8 +4,10 @@
 use crate::instance::{Command, Hosted, Leader, Owner, Release, Status, Unavailable};
 use std::collections::HashMap;
 use std::ops::ControlFlow;
-use std::time::Duration;
-use tepui_core::message::scheduler::ToMaster;
+use std::time::{Duration, Instant};
+use tepui_core::ids::Peer;
+use tepui_core::message::replicated::{self, PING_INTERVAL};
+use tepui_core::message::scheduler::{self, ToMaster};
 use tepui_core::scheduler::replicated::{
     Effect, Failure, Input, Recordable, Replicated, ReplicatedNode,
 };
@@ -24,6 +26,10 @@ const CALLS_QUEUED_MAX: usize = 1 << 21;
 
 /// The maximum number of messages from the master that are handled before the next client command.
 const MESSAGES_AT_ONCE_MAX: usize = 256;
+
+/// For how long the instance keeps telling the master that it is alive, while it works on one
+/// change. After that, it counts as hung, and another instance takes over.
+const BUSY_MAX: Duration = Duration::from_secs(60);
 
 /// How long to wait at shutdown for the last messages to reach the master.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -58,6 +64,7 @@ impl<L: HostedRecordable> InstanceLoop<L> {
             masters,
             links: Links::with_queue_max(CALLS_QUEUED_MAX),
             last_link: None,
+            last_ping: None,
             node,
             owner,
             answers: HashMap::new(),
@@ -86,7 +93,13 @@ impl<L: HostedRecordable> InstanceLoop<L> {
     pub async fn run(mut self) -> Ended {
         let mut batch = Vec::with_capacity(MESSAGES_AT_ONCE_MAX);
         let ended = loop {
-            if let ControlFlow::Break(ended) = self.turn(&mut batch).await {
+            let flow;
+            (self, flow) = match self.turn(&mut batch).await {
+                ControlFlow::Break(ended) => break ended,
+                ControlFlow::Continue(None) => continue,
+                ControlFlow::Continue(Some(change)) => self.obey_while_pinging(change).await,
+            };
+            if let ControlFlow::Break(ended) = flow {
                 break ended;
             }
         };
@@ -100,7 +113,11 @@ impl<L: HostedRecordable> InstanceLoop<L> {
     }
 
     /// Handles some messages, a due tick and one command, so that none of them starves the others.
-    async fn turn(&mut self, batch: &mut Vec<Event<ReplicatedNode<L>>>) -> ControlFlow<Ended> {
+    /// A client's change is returned instead, because it can take long.
+    async fn turn(
+        &mut self,
+        batch: &mut Vec<Event<ReplicatedNode<L>>>,
+    ) -> ControlFlow<Ended, Option<Command<L>>> {
         let deadline = self.node.deadline();
         let is_busy = !self.inputs.is_empty()
             || self.node.ports().ports.owner.has_next()
@@ -128,8 +145,32 @@ impl<L: HostedRecordable> InstanceLoop<L> {
         }
         self.node.tick(&self.clock)?;
         match command.or_else(|| self.node.ports_mut().ports.owner.try_next()) {
-            Some(command) => self.obey(command),
-            None => ControlFlow::Continue(()),
+            Some(change @ Command::Prepare { .. }) => return ControlFlow::Continue(Some(change)),
+            Some(command) => self.obey(command)?,
+            None => {}
+        }
+        ControlFlow::Continue(None)
+    }
+
+    /// Handles a command on another thread, while this one repeats the last ping. So no change,
+    /// however large, costs the leadership. A repeated ping confirms nothing new.
+    async fn obey_while_pinging(mut self, command: Command<L>) -> (Self, ControlFlow<Ended>) {
+        let ports = &self.node.ports().ports;
+        let (links, ping) = (ports.links.clone(), ports.last_ping.clone());
+        let mut work = tepui_spawn::spawn_blocking(move || {
+            let flow = self.obey(command);
+            (self, flow)
+        });
+        let started = Instant::now();
+        loop {
+            match tokio::time::timeout(PING_INTERVAL, &mut work).await {
+                Ok(Ok(done)) => return done,
+                Ok(Err(error)) => std::panic::resume_unwind(error.into_panic()),
+                Err(_) => {}
+            }
+            if let Some((peer, message)) = ping.as_ref().filter(|_| started.elapsed() < BUSY_MAX) {
+                links.send(*peer, message.clone());
+            }
         }
     }
 
@@ -195,6 +236,7 @@ struct InstancePorts<L: Hosted> {
     masters: Masters,
     links: Links<ToMaster>,
     last_link: Option<JoinHandle<()>>,
+    last_ping: Option<(Peer, ToMaster)>,
     node: Handle<ReplicatedNode<L>>,
     owner: Owner<L>,
     /// Pending answers, by id. The node answers each request and barrier exactly once, and bounds
@@ -225,7 +267,14 @@ impl<L: Hosted> Ports<ReplicatedNode<L>> for InstancePorts<L> {
                 self.last_link = Some(dial(target, call, &self.links, self.node.clone()));
             }
             Effect::Close { peer } => self.links.close(peer),
-            Effect::ToMaster { peer, message } => self.links.send(peer, message),
+            Effect::ToMaster { peer, message } => {
+                if let scheduler::Call::Replicated(call) = &message.call
+                    && matches!(**call, replicated::ToMaster::Ping { .. })
+                {
+                    self.last_ping = Some((peer, message.clone()));
+                }
+                self.links.send(peer, message);
+            }
             Effect::Answer { id, result } => {
                 if let Some(answer) = self.answers.remove(&id) {
                     // The caller may have stopped waiting.

@@ -33,7 +33,7 @@ pub(super) const ALL_GROUPS: [(&str, &str); 10] = [
     ("Tasks", "tasks execute exec kill ls cat cp"),
     (
         "Monitor the cluster",
-        "top events search check metrics agents frameworks roles offers",
+        "top events search check risks notify metrics agents frameworks roles offers",
     ),
     (
         "Manage the cluster",

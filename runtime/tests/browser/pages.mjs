@@ -59,6 +59,7 @@ async function addresses() {
     "roles/*": "/roles/web",
     offers: "/offers",
     claims: "/claims",
+    risks: "/risks",
     maintenance: "/maintenance",
     masters: "/masters",
     timeline: "/timeline",

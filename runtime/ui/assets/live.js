@@ -132,6 +132,15 @@ let lost = 0;
 /** Whether this master answers at all. If it does, none leads, and other masters do not help. */
 let isSilent = false;
 
+/** Why this master refuses the stream. */
+let refusal = "No master leads now.";
+
+/** A closed stream does not tell its status, so ask again. */
+async function explainRefusal() {
+  const answer = await fetch("/tepui/v1/masters").catch(() => undefined);
+  refusal = answer?.status === 401 ? "You were logged out. Reload the page to log in." : "No master leads now.";
+}
+
 /** Says that the page is old, and why. @param {boolean} isOld */
 function old(isOld) {
   document.body.classList.toggle("old", isOld);
@@ -144,7 +153,7 @@ function old(isOld) {
   note.hidden = !isOld;
   others.hidden = !isSilent;
   for (const link of others.querySelectorAll("a")) link.hidden = link.host === location.host;
-  const text = isSilent ? "This master does not answer." : "No master leads now.";
+  const text = isSilent ? "This master does not answer." : refusal;
   if (reason.textContent !== text) reason.textContent = text;
 }
 
@@ -166,6 +175,7 @@ function listen() {
     if (document.body.classList.contains("old")) old(true);
     lost ||= setTimeout(() => old(true), 2000);
     if (isSilent) return;
+    explainRefusal();
     stream = undefined;
     setTimeout(listen, 1000);
   };

@@ -240,6 +240,9 @@ function start() {
     state.textContent = reason instanceof TypeError
       ? "The connection to the master was lost."
       : reason.message ?? reason;
+    fetch("/tepui/v1/masters").then((answer) => {
+      if (answer.status === 401) state.textContent = "You were logged out. Reload the page to log in.";
+    }, () => {});
     field.disabled = true;
     button.textContent = "Open a shell";
     button.className = "main";

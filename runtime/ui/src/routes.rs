@@ -30,6 +30,7 @@ pub static PAGES: &[Route] = &[
     page(Get, "roles/*", roles::one),
     page(Get, "offers", others::offers),
     page(Get, "claims", others::claims),
+    page(Get, "risks", others::risks),
     page(Get, "maintenance", others::maintenance),
     page(Get, "masters", others::masters),
     page(Get, "timeline", others::timeline),

@@ -21,6 +21,8 @@ pub fn add_to(schedulers: Schedulers) -> Schedulers {
         .with_replicated::<network::NetworkUsers>("network")
         .with_replicated::<operator::SimulatedOperator>("operator")
         .with_replicated::<operator::PlaceOperator>("place")
+        .with_replicated::<operator::Teams>("teams")
+        .with_replicated::<operator::GreedyQueue>("greedy_queue")
         .with_replicated::<services::Deployers>("services")
         .with_replicated::<operator::SiteOperator>("site")
         .with_replicated::<operator::MountingJobs>("site_jobs")

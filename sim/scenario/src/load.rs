@@ -188,7 +188,8 @@ fn check(scenario: &Scenario) -> Result<(), String> {
 
 /// Checks that each node name in a target refers to a node of the cluster.
 fn check_names(scenario: &Scenario) -> Result<(), String> {
-    let mut known: Vec<String> = (1..=scenario.cluster.masters)
+    let cluster = &scenario.cluster;
+    let mut known: Vec<String> = (1..=cluster.masters + cluster.spare_masters)
         .map(|n| format!("master-{n}"))
         .collect();
     known.extend((1..=scenario.cluster.agents.count()).map(|n| format!("agent-{n}")));

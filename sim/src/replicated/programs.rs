@@ -177,6 +177,24 @@ impl<'a, L: Replicated> Context<'a, L> {
         }
     }
 
+    /// What the live tasks of all frameworks use on a host; `None` while its agent is down.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn used_on(&self, host: &str) -> Option<tepui_core::resources::Quantities> {
+        let Some(SimNode::Agent(agent)) = &self.world.node(self.node(host)?).machine else {
+            return None;
+        };
+        let mut used = tepui_core::resources::Quantities::ZERO;
+        for (.., task) in agent.checkpoint().tasks() {
+            if let Some(launched) = &task.launched
+                && !task.updates.latest().is_terminal()
+            {
+                used.add(&launched.info.resources.quantities());
+            }
+        }
+        Some(used)
+    }
+
     /// How many times the process of a node was started.
     #[doc(hidden)]
     #[must_use]

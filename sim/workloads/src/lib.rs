@@ -11,6 +11,7 @@ use tepui_sim::framework::Schedulers;
 
 /// The names of the logics in `tepui-sim-checks`, which `tepui sim` does not contain.
 pub const CHECKS: &[&str] = &[
+    "greedy_queue",
     "job_burst",
     "jobs",
     "network",
@@ -19,6 +20,7 @@ pub const CHECKS: &[&str] = &[
     "services",
     "site",
     "site_jobs",
+    "teams",
 ];
 
 /// The shell command that runs scenarios with [`CHECKS`].

@@ -322,6 +322,36 @@ fn a_job_must_keep_an_agent_that_is_large_enough() {
 }
 
 #[test]
+fn the_jobs_that_a_change_harms_are_named() {
+    let mut cluster = Cluster::new(&[4]);
+    cluster.start_on(&app("/web", 1, 1.0), &[0]);
+    let mut export = cluster.export();
+    let job = |name: &str, trigger| {
+        let mut job = Job::new(JobName::new(name).expect("valid"), trigger, "x");
+        (job.cpus, job.disk, job.retries) = (Scalar::from_units(1), Scalar::from_units(1), 0);
+        job
+    };
+    let manual = job("export", Trigger::Manual);
+    let child = job("report", Trigger::Parents([manual.name.clone()].into()));
+    add_batch(&mut export, &[0]);
+    let cron = &mut export.frameworks[1];
+    cron.tasks[0].id = tepui_core::ids::TaskId::new("ct:1:0:export:").expect("valid");
+    cron.scheduler = Some(Scheduler::Jobs(Jobs {
+        definitions: Vec::from([manual, child]),
+        default_size: None,
+    }));
+    assert_eq!(
+        crate::runs_without_retry(&export, &[agent_id(0)]),
+        ["export"].into()
+    );
+    for (instances, crowded_out) in [(2, &[][..]), (3, &["report"])] {
+        let mut capacity = Capacity::of(&export).expect("valid");
+        let found = capacity.crowded_out_jobs(&framework_id(), &scale("/web", instances));
+        assert_eq!(found.expect("valid"), crowded_out);
+    }
+}
+
+#[test]
 fn a_network_without_tasks_may_not_exist() {
     let mut cluster = Cluster::new(&[4]);
     let in_network = |id| {

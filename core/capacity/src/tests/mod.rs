@@ -1,6 +1,7 @@
 //! Tests that compare capacity predictions with what the real scheduler then does on a [`Cluster`].
 
 mod cases;
+mod impact;
 mod named;
 mod network;
 mod preemption;

@@ -107,6 +107,7 @@ fn held_capacity_and_hidden_victims_leave_no_verdict() {
         state: ClaimState::Holding,
         held: [(agent_id(0), amounts("cpus:2"))].into(),
         reserved: [].into(),
+        gathering: [].into(),
     });
     let web = |cpus| put(&[app("/web", 1, cpus)]);
     assert_eq!(predict(&export, &web(1.0)), Verdict::Fits);
@@ -116,6 +117,9 @@ fn held_capacity_and_hidden_victims_leave_no_verdict() {
         predict(&export, &web(4.0)),
         Verdict::DoesNotFit(_)
     ));
+    let mut gathering = export.clone();
+    gathering.claims[0].gathering.insert(agent_id(0));
+    assert_eq!(predict(&gathering, &web(2.0)), Verdict::Fits);
     export.gaps.insert(Gap::HiddenPreemptible);
     let hidden = Uncertainty::Gap(Gap::HiddenPreemptible);
     assert_eq!(predict(&export, &web(4.0)), Verdict::CannotTell(hidden));
@@ -137,6 +141,7 @@ fn claim(name: &str, state: ClaimState, held: &str) -> Claim {
         state,
         held: [(agent_id(0), amounts(held))].into(),
         reserved: [].into(),
+        gathering: [].into(),
     }
 }
 

@@ -12,6 +12,8 @@ pub struct Machine {
     pub name: String,
     /// The machine's host name; if empty, `name` is used.
     pub hostname: String,
+    /// The name under which users know the host of an agent. Empty for other machines.
+    pub alias: String,
     /// All resources of the machine, reserved or not.
     pub capacity: Capacity,
     /// The reserved amounts by role. Tasks of the role and of roles below it may use them; all

@@ -41,6 +41,8 @@ pub struct DrainOutlook {
     pub uncertainty: Option<String>,
     /// The name of a disconnected scheduler that would have to move tasks.
     pub absent_scheduler: Option<String>,
+    /// Sentences about the domains and apps that depend on a task without a replacement.
+    pub warnings: Vec<String>,
 }
 
 impl DrainOutlook {
@@ -129,6 +131,14 @@ impl Survey {
         outlook
     }
 
+    /// Sentences about the domains that lose their last load balancer if the host with these
+    /// agents is removed.
+    #[must_use]
+    pub fn unserved_without(&self, agents: &[AgentId]) -> Vec<String> {
+        let capacity = Capacity::of(&self.export);
+        capacity.map_or(Vec::new(), |one| one.unserved_without(agents).warnings())
+    }
+
     /// Returns those of `tasks` whose replacements do not fit. Adds the rest of the verdict to
     /// `outlook`.
     fn stuck(
@@ -138,8 +148,13 @@ impl Survey {
         outlook: &mut DrainOutlook,
     ) -> BTreeSet<usize> {
         let mut stuck = BTreeSet::new();
-        let capacity = Capacity::of(&self.export);
-        match capacity.map(|one| one.outage_of_movable(agents, Outage::StartFirst)) {
+        let verdict = Capacity::of(&self.export).map(|capacity| {
+            let verdict = capacity.outage_of_movable(agents, Outage::StartFirst);
+            let impact = capacity.impact(agents, Outage::StartFirst, &verdict);
+            outlook.warnings = impact.warnings();
+            verdict
+        });
+        match verdict {
             Err(why) => outlook.uncertainty = Some(format!("The export is unusable: {why}.")),
             Ok(Verdict::CannotTell(why)) => outlook.uncertainty = Some(why.to_string()),
             Ok(Verdict::Fits) => {}

@@ -190,6 +190,8 @@ pub struct RoutingAlert {
     pub balancer: Option<String>,
     /// The cause and the fix, in whole sentences.
     pub text: String,
+    /// Whether no load balancer serves the app.
+    pub is_critical: bool,
 }
 
 /// What a [`RoutingAlert`] concerns.

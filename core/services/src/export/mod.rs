@@ -13,8 +13,9 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::net::{IpAddr, SocketAddr};
 use tepui_core::ids::{AgentId, TaskId};
-use tepui_core::model::VolumeDirectory;
+use tepui_core::model::{HostServices, VolumeDirectory};
 use tepui_core::resources::Role;
 use tepui_core::scheduler::replicated::{Entries, RESCUED};
 use tepui_core::wire::{self, DecodeError};
@@ -275,6 +276,39 @@ pub fn app_of_entry(key: &str) -> Option<PathId> {
 /// If the record of the place for backups cannot be decoded.
 pub fn repositories(entries: &Entries) -> Result<Vec<crate::Repository>, DecodeError> {
     crate::volumes::Volumes::stored_repositories(entries)
+}
+
+/// For each volume, its newest backup on each host, and its newest one outside the cluster. Damaged
+/// backups and those that are being deleted are left out.
+///
+/// # Errors
+/// If the record of a backup cannot be decoded.
+pub fn backups(entries: &Entries) -> Result<Vec<Arc<crate::Backup>>, DecodeError> {
+    crate::volumes::Volumes::stored_backups(entries)
+}
+
+/// The hosts that are marked as load balancers.
+///
+/// # Errors
+/// If their record cannot be decoded.
+pub fn host_services(entries: &Entries) -> Result<HostServices, DecodeError> {
+    match entries.get(keys::HOST_SERVICES) {
+        Some(value) => wire::decode(value),
+        None => Ok(HostServices::default()),
+    }
+}
+
+/// The host name and the address of each registered load balancer. The name of a registration has
+/// the form `HOST/IP:PORT/PATH`.
+pub fn registered_balancers(entries: &Entries) -> impl Iterator<Item = (&str, Option<IpAddr>)> {
+    keys::with_prefix(entries, keys::BALANCER).filter_map(|(name, _)| {
+        let mut parts = name.split('/');
+        let host = parts.next().filter(|host| !host.is_empty())?;
+        let address = parts
+            .next()
+            .and_then(|text| text.parse::<SocketAddr>().ok());
+        Some((host, address.map(|address| address.ip())))
+    })
 }
 
 /// Whether the entries have the record of any procedure, running or ended.

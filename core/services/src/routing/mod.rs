@@ -69,6 +69,9 @@ pub fn trace(tracer: &mut tepui_schema::Tracer) {
     ingress::trace(tracer);
 }
 
+#[cfg(test)]
+pub use ingress::trace_released;
+
 /// The latest definitions of all apps.
 fn latest_apps(catalog: &Catalog) -> impl Iterator<Item = &App> {
     catalog.apps(&PathId::root()).map(|one| &*one.app)

@@ -31,6 +31,9 @@ const HISTORY_MAX: usize = 50;
 const NO_BALANCER: &str = "No load balancer serves its `publish`. An administrator can run \
                            `tepui balancer add HOST`.";
 
+const NO_RUNNING_BALANCER: &str =
+    "No load balancer runs, so it gets no traffic. `tepui balancer` shows the cause.";
+
 const NETWORK_DISABLED: &str =
     "The cluster network is disabled. An administrator can run `tepui network enable`.";
 
@@ -121,6 +124,7 @@ impl Routing {
                 app: None,
                 balancer: None,
                 text,
+                is_critical: false,
             });
         }
         alerts.extend(self.ingress.host_alerts(now.mono));
@@ -138,12 +142,20 @@ impl Routing {
 
     fn alerts_of_publish(&self, app: &App, now: Now, apps: Apps<'_>) -> Vec<RoutingAlert> {
         let mut alerts = self.ingress.app_alerts(app, now);
-        if !app.routing.published.is_empty() && !self.has_balancers(apps) {
+        let has_running = !apps.balancers.is_empty() || self.ingress.has_running_host(now.mono);
+        if !app.routing.published.is_empty() && !has_running {
+            let text = if self.has_balancers(apps) {
+                NO_RUNNING_BALANCER
+            } else {
+                NO_BALANCER
+            };
             alerts.push(RoutingAlert {
                 kind: RoutingAlertKind::Route,
                 app: Some(app.id.clone()),
                 balancer: None,
-                text: NO_BALANCER.into(),
+                text: text.into(),
+                // A suspended app would not answer anyway.
+                is_critical: app.instances > 0,
             });
         }
         for text in apps.forbidden_port_warnings(app) {
@@ -152,6 +164,7 @@ impl Routing {
                 app: Some(app.id.clone()),
                 balancer: None,
                 text,
+                is_critical: false,
             });
         }
         alerts

@@ -173,9 +173,16 @@ impl Service {
             AbsenceKind::Gone => format!("was marked gone at {since}"),
             AbsenceKind::Removed => format!("left the cluster at {since}"),
         };
+        let revoked = match absence.kind {
+            AbsenceKind::Unreachable => "",
+            AbsenceKind::Gone | AbsenceKind::Removed => {
+                " A host that was removed or replaced cannot return: see \"Get the volumes of a \
+                 revoked host\" in the manual."
+            }
+        };
         format!(
             "Its data is on {}, which {state}. Bring that host back, and the app starts \
-             automatically. {advice}",
+             automatically.{revoked} {advice}",
             agent.hostname
         )
     }

@@ -46,6 +46,7 @@ fn an_app_claims_its_missing_tasks_until_they_are_launched() {
         victims: 2,
         until: None,
         closed: Vec::new(),
+        waits_for_guarantees: false,
     };
     let step = &mut Writes::default();
     bench.services.on_claims(bench.now, &[status], step);
@@ -75,6 +76,7 @@ fn waiting_for_agents(state: ClaimState) -> Bench {
         victims: 0,
         until: None,
         closed: Vec::new(),
+        waits_for_guarantees: false,
     };
     let step = &mut Writes::default();
     bench.services.on_claims(bench.now, &[status], step);
@@ -123,7 +125,7 @@ fn a_large_app_keeps_its_claim_if_tasks_were_stopped_for_it() {
 }
 
 #[test]
-fn an_app_claims_nothing_during_its_backoff() {
+fn during_its_backoff_an_app_claims_only_what_its_task_has_freed() {
     let mut bench = Bench::new();
     let mut web = app("/web", 1);
     web.cpus = Scalar::from_units(1);
@@ -131,9 +133,10 @@ fn an_app_claims_nothing_during_its_backoff() {
     bench.deploy(&web);
     bench.report(&bench.task_ids("/web")[0], TaskState::Failed);
     bench.wait(5 * SECOND);
-    assert_eq!(claims(&bench), []);
+    let dormant = |bench: &Bench| Vec::from_iter(claims(bench).iter().map(|one| one.is_dormant));
+    assert_eq!(dormant(&bench), [true]);
     bench.wait(20 * SECOND);
-    assert_eq!(claims(&bench).len(), 1);
+    assert_eq!(dormant(&bench), [false]);
 }
 
 /// Starts the missing task of `/web`, and lets it crash after a second.

@@ -236,7 +236,8 @@ fn a_route_without_a_load_balancer_or_with_a_broken_one_causes_an_alert() {
     report.balancer_problem = Some("port 80\nis taken".into());
     send(&mut bench, &host, report).unwrap_err();
     let text = "The load balancer on edge does not run: port 80 is taken";
-    assert_eq!(bench.alerts(), [text]);
+    let of_app = "No load balancer runs, so it gets no traffic. `tepui balancer` shows the cause.";
+    assert_eq!(bench.alerts(), [text, of_app]);
     bench.route(RoutingRequest::Revoke([9].into()));
     assert!(bench.services.host_services().balancers.is_empty());
 }
@@ -443,4 +444,54 @@ fn a_redirect_needs_another_domain_but_no_port_and_a_prefix_needs_a_path() {
     assert_eq!(refused(with_protocol), "/publish(0)/redirect");
     let whole = edited(site("/a", "a.example/"), |site| site.strips_prefix = true);
     assert_eq!(refused(whole), "/publish(0)/stripPrefix");
+}
+
+#[test]
+fn a_released_domain_stays_with_its_group_for_a_week_in_a_new_cluster() {
+    use tepui_core::access::{Rights, Verb};
+    let publish_as = |bench: &mut Bench, groups: &[&str], address: &str| {
+        let rights = Rights {
+            may: vec![Verb::View, Verb::Deploy],
+            apps: groups.iter().map(|group| String::from(*group)).collect(),
+            ..Rights::default()
+        };
+        let app = Arc::new(site("/other/web", address));
+        let apps = vec![(app.id.clone(), AppChange::Replace(app))];
+        let change = Change::Apps {
+            apps,
+            mode: Mode::Put,
+        };
+        let request = Request::Guarded {
+            change,
+            force: true,
+            dry_run: true,
+            rights: Arc::new(rights),
+        };
+        bench.request(request).is_ok()
+    };
+    for defaults in [
+        tepui_workload::Defaults::V0_3,
+        tepui_workload::Defaults::V0_4,
+    ] {
+        let mut bench = Bench::with(Config {
+            defaults,
+            ..Config::default()
+        });
+        bench.deploy(&site("/shop/web", "www.shop.example/"));
+        bench.change(Change::DeleteApp(path("/shop/web")));
+        bench.fail_over();
+        for address in ["www.shop.example/", "*.shop.example/"] {
+            assert_eq!(
+                publish_as(&mut bench, &["/other"], address),
+                !defaults.has_0_4()
+            );
+        }
+        assert!(publish_as(
+            &mut bench,
+            &["/other", "/shop"],
+            "www.shop.example/"
+        ));
+        bench.wait(Duration::from_secs(7 * 24 * 3_600));
+        assert!(publish_as(&mut bench, &["/other"], "www.shop.example/"));
+    }
 }

@@ -35,6 +35,7 @@ fn the_schema_only_grows() {
     crate::procedures::trace(&mut tracer);
     tracer.trace::<VolumeDirectory>(VolumeDirectory::KEY);
     crate::volumes::trace_place(&mut tracer);
+    routing::trace_released(&mut tracer);
     assert_eq!(keys::HOST_SERVICES, tepui_core::model::HostServices::KEY);
     let schema = tracer.schema(Some(wire::VERSION));
     let text = schema.to_string();

@@ -264,4 +264,8 @@ pub struct ClaimStatus {
     /// [`Claim::hold_for`] lists them: its scheduler plans with agents that send no offers.
     #[serde(default)]
     pub closed: Vec<AgentId>,
+    /// Whether the cluster has enough free capacity in sum, but keeps it for the guarantees of
+    /// other roles.
+    #[serde(default)]
+    pub waits_for_guarantees: bool,
 }

@@ -62,7 +62,9 @@ impl MasterNode {
         }
     }
 
-    fn earlier_master(&self) -> Option<MasterId> {
+    /// A master that is known to run a release before 0.4.0.
+    #[must_use]
+    pub fn earlier_master(&self) -> Option<MasterId> {
         if self.config.registry.format.version() < wire::OF_0_4 {
             return Some(self.log.me());
         }

@@ -314,6 +314,10 @@ impl Pool {
         let status = self.claim_status(name)?;
         let agents = counted(&status.holds.len(), "agent");
         match status.state {
+            _ if status.waits_for_guarantees => Some(String::from(
+                "The master keeps the free capacity for the guarantee of another role: see `tepui \
+                 quota`.",
+            )),
             ClaimState::Pending | ClaimState::Waiting | ClaimState::Ready => None,
             ClaimState::Holding => Some(format!(
                 "The master holds capacity for it on {agents}, as it becomes free."

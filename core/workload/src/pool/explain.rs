@@ -171,10 +171,13 @@ impl Pool {
         waiting.explanation(&tally, offers, sentence)
     }
 
-    /// Says what the master is doing for a claim, if it holds capacity for it.
+    /// Says what the master is doing for a claim, if it holds capacity for it, or keeps free
+    /// capacity from it.
     #[must_use]
     pub fn claim_progress(&self, name: &str) -> Option<String> {
-        match self.claim_status(name)?.state {
+        let status = self.claim_status(name)?;
+        match status.state {
+            _ if status.waits_for_guarantees => self.explain_claim(name),
             ClaimState::Holding | ClaimState::Preempting => self.explain_claim(name),
             _ => None,
         }

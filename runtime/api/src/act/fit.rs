@@ -6,8 +6,9 @@ use super::Preview;
 use crate::answer::{Context, Need, Stop};
 use crate::text::counted;
 use serde_json::Value;
-use tepui_capacity::{Capacity, Cause, Error, Outage, Preempted, Shortfall, Verdict};
+use tepui_capacity::{Capacity, Cause, Error, Outage, Preempted, Shortfall, Verdict, impact};
 use tepui_core::ids::{AgentId, FrameworkId};
+use tepui_core::words::some_of;
 use tepui_export::{Export, Framework, Gap, Jobs, Task};
 use tepui_jobs::Job;
 use tepui_services::{AppChange, Change, Mode, PathId};
@@ -45,6 +46,7 @@ pub enum RoomQuestion {
 pub enum AppQuestion {
     Scale(u32),
     Restart,
+    Destroy,
     /// The app is created, or its instances are replaced.
     Define(Value),
     /// The app's definition is changed to this one, without replacing its running instances.
@@ -67,6 +69,12 @@ impl RoomAnswer {
             fits: None,
             sentence: Some(format!("Cannot tell whether it fits. {why}")),
         }
+    }
+
+    /// Appends sentences about further consequences.
+    fn add(&mut self, sentences: impl IntoIterator<Item = String>) {
+        let all = Vec::from_iter(self.sentence.take().into_iter().chain(sentences));
+        self.sentence = (!all.is_empty()).then(|| all.join(" "));
     }
 
     /// `fits` is the sentence for a change that fits, with a colon after its verdict.
@@ -309,20 +317,28 @@ fn of_app(
     };
     let scale = |count| (single(AppChange::Scale(count)), count as usize, false);
     let present = capacity.instances(scheduler, id);
+    let mut leaves_network = false;
     let (change, count, replaces) = match question {
+        AppQuestion::Destroy => scale(0),
         AppQuestion::Scale(count) => scale(*count),
         AppQuestion::Adjust(definition) => scale(read(definition)?.instances),
         AppQuestion::Restart => (Change::Restart(id.clone()), present, true),
         AppQuestion::Define(definition) => {
             let app = read(definition)?;
             let count = app.instances as usize;
+            leaves_network = capacity.is_on_network(scheduler, id) && !app.network.is_cluster();
             (single(AppChange::Replace(app)), count, true)
         }
     };
-    if !replaces && count <= present {
-        return Ok(RoomAnswer::default());
+    let mut answer = RoomAnswer::default();
+    if replaces || count > present {
+        answer = of_change(capacity, scheduler, &change, lacks_room)?;
     }
-    of_change(capacity, scheduler, &change, lacks_room)
+    if (count == 0 || leaves_network) && present > 0 {
+        let dependents = capacity.dependents(scheduler, id);
+        answer.add(impact::Stop::dependents_in_words(id.as_str(), &dependents));
+    }
+    Ok(answer)
 }
 
 fn of_change(
@@ -348,7 +364,16 @@ fn of_change(
     }
     let all = counted(prediction.instances, "instance");
     let fits = format!("Fits: there is capacity for {all}.");
-    Ok(RoomAnswer::of(prediction.verdict, &fits, otherwise))
+    let mut answer = RoomAnswer::of(prediction.verdict, &fits, otherwise);
+    if answer.fits == Some(true) {
+        let jobs = capacity.crowded_out_jobs(scheduler, change)?;
+        let warning = format!(
+            "Warning: afterwards there is no capacity for runs of {}, so they would be missed.",
+            some_of(&jobs)
+        );
+        answer.add((!jobs.is_empty()).then_some(warning));
+    }
+    Ok(answer)
 }
 
 fn lacks_room_for_member(shortfalls: &[Shortfall]) -> String {
@@ -408,5 +433,17 @@ fn of_drain(
         format!("Does not fit: {missing} could not be placed, such as {name}. {why}")
     };
     let verdict = capacity.outage_of_all_tasks(&agents, Outage::Drain);
-    Ok(RoomAnswer::of(verdict, fits, waits))
+    let impact = capacity.impact(&agents, Outage::Drain, &verdict);
+    let mut answer = RoomAnswer::of(verdict, fits, waits);
+    answer.add(impact.warnings());
+    answer.add(failing_runs(export, &agents));
+    Ok(answer)
+}
+
+/// A warning about the runs that a drain of `agents` ends for good.
+pub(super) fn failing_runs(export: &Export, agents: &[AgentId]) -> Option<String> {
+    let jobs = tepui_capacity::runs_without_retry(export, agents);
+    let names = some_of(&jobs);
+    let warning = format!("Warning: the current run of {names} fails, because retries is 0.");
+    (!jobs.is_empty()).then_some(warning)
 }

@@ -61,6 +61,8 @@ pub enum Refusal {
     /// No scheduler with this API has subscribed. Holds the requested name, which may be empty.
     NoScheduler(Api, String),
     SchedulerUnreachable(String),
+    /// The leader is new, and a scheduler with this API has not subscribed to it yet.
+    AwaitsScheduler(Api),
     NoLeader,
     /// The leader did not apply a change. Holds the reason.
     Rejected(String),
@@ -99,7 +101,7 @@ impl Refusal {
             Refusal::Failed(_) | Refusal::File(FileError::Failed(_)) => ErrorCode::UpstreamFailed,
             Refusal::NoScheduler(..) => ErrorCode::NoScheduler,
             Refusal::SchedulerUnreachable(_) => ErrorCode::SchedulerUnreachable,
-            Refusal::NoLeader => ErrorCode::NoLeader,
+            Refusal::NoLeader | Refusal::AwaitsScheduler(_) => ErrorCode::NoLeader,
             Refusal::Rejected(_) => ErrorCode::Rejected,
             Refusal::Unauthenticated => ErrorCode::SchedulerPasswordRequired,
             Refusal::Denied(..)
@@ -165,6 +167,13 @@ impl Refusal {
             Refusal::NoScheduler(api, name) => {
                 let text = format!("There is no scheduler of {} named {name}.", api.things());
                 error(&text).with_next("See the list of frameworks.")
+            }
+            Refusal::AwaitsScheduler(api) => {
+                let text = format!(
+                    "The scheduler of {} has not found the new leader yet.",
+                    api.things()
+                );
+                error(&text).with_next("Try again in a few seconds.")
             }
             Refusal::NoLeader => error("There is no leader.").with_next(&format!(
                 "{}. Tasks keep running, but nothing can be shown or changed.",

@@ -257,6 +257,12 @@ fn say_effects(
                 .preview
                 .effects
                 .extend(effect_on_backups(old, new));
+            if old.network.is_cluster() && !new.network.is_cluster() {
+                plan.say(
+                    "Leaves the cluster network: it no longer reaches other apps by name, and they \
+                     no longer reach it.",
+                );
+            }
             if !replaced.is_empty() {
                 volumes::say_resizing(plan, old, new);
                 rollout::say_course(plan, new);

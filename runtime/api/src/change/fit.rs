@@ -23,6 +23,13 @@ pub(super) fn of_app(
             let arguments = vec!["--scale".into(), format!("{id}={instances}")];
             (arguments, AppQuestion::Scale(*instances))
         }
+        Change::Destroy { .. } => {
+            return plan.planned.preview.ask_for_room(RoomQuestion::App {
+                framework_id: to.framework().id.to_string(),
+                id,
+                change: AppQuestion::Destroy,
+            });
+        }
         Change::Restart { .. } => (vec!["--restart".into(), id.clone()], AppQuestion::Restart),
         Change::PutApp { definition } | Change::PutPod { definition } => {
             let question = if !replaced.is_empty() || current.is_null() {

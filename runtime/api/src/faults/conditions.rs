@@ -28,7 +28,7 @@ const DISK_MAX: f64 = 0.9;
 
 pub(super) const ALL: &[Condition] = &[
     Condition {
-        id: "no_leader",
+        id: super::NO_LEADER,
         severity: Severity::Critical,
         meaning: "There is no leader: nothing can be started or changed.",
         find: no_leader,

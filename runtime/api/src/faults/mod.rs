@@ -7,6 +7,7 @@ mod conditions;
 mod duplicates;
 pub mod notes;
 pub mod operations;
+pub mod scheduled;
 pub mod sharing;
 
 pub use crate::schedulers::volumes::BACKUP_PROBLEM;
@@ -26,13 +27,13 @@ use serde::{Deserialize, Serialize};
 /// The maximum length of a fault's text, in bytes.
 const TEXT_BYTES_MAX: usize = 290;
 
+pub const NO_LEADER: &str = "no_leader";
 pub const APP_FAILS: &str = "app_fails";
 pub const APP_SHORT: &str = "app_short";
 pub const APP_DEPLOYMENT_FAILED: &str = "app_setback";
 pub const JOB_FAILED: &str = "job_failed";
 
-/// The id and meaning of each condition that only the schedulers can detect. These conditions do
-/// not appear in the masters' metrics.
+/// The id and meaning of each condition that only the schedulers can detect.
 pub const SCHEDULED: [(&str, &str); 11] = [
     (
         DATA_UNAVAILABLE,
@@ -83,6 +84,19 @@ pub const SCHEDULED: [(&str, &str); 11] = [
 pub fn meanings() -> impl Iterator<Item = (&'static str, &'static str)> {
     let own = CONDITIONS.iter().map(|one| (one.id, one.meaning));
     own.chain(SCHEDULED)
+}
+
+/// The severities that the problems of a condition can have.
+#[must_use]
+pub fn severities(id: &str) -> &'static [Severity] {
+    let own = CONDITIONS.iter().find(|one| one.id == id);
+    match (own.map(|one| one.severity), id) {
+        (Some(Severity::Critical), _) | (None, DATA_UNAVAILABLE | VOLUME_MISSING) => {
+            &[Severity::Critical]
+        }
+        (None, APP_SHORT | ROUTE_NOT_SERVED) => &[Severity::Critical, Severity::Warning],
+        _ => &[Severity::Warning],
+    }
 }
 
 /// The fragment appended to an app's page URL in problems about its volumes.
@@ -158,6 +172,22 @@ impl Fault {
             page: link::to(&command[..1]),
             command: command.iter().map(ToString::to_string).collect(),
         }
+    }
+
+    /// Identifies the one app, job or other object that the problem is about. Empty if it is about
+    /// several, or about the cluster.
+    #[must_use]
+    pub fn subject(&self) -> &str {
+        if self.command.len() < 2 || self.page.contains("?q=") {
+            return "";
+        }
+        self.page.split('#').next().unwrap_or_default()
+    }
+
+    /// Whether this only counts the problems that are not listed, as in `3 more apps ..`.
+    #[must_use]
+    pub fn counts_others(&self) -> bool {
+        self.subject().is_empty() && self.text.split(' ').nth(1) == Some("more")
     }
 
     /// Sets this fault's web UI link and suggested command so that they show the app or job `name`

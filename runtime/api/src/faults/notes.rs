@@ -18,6 +18,7 @@ pub const UNVERIFIED_VOLUMES: &str = "unverified_volumes";
 pub const VOLUME_UNUSED: &str = "volume_unused";
 pub const VOLUME_REPLACED: &str = "volume_replaced";
 pub const RESTORE_TESTED: &str = "restore_tested";
+pub const SINGLE_POINT: &str = "single_point";
 pub const RESERVE_HOST: &str = "reserve_host";
 pub const RESERVE_RACK: &str = "reserve_rack";
 pub const RESERVE_UPGRADE: &str = "reserve_upgrade";
@@ -25,6 +26,8 @@ pub const RESERVE_UNCHECKED: &str = "reserve_unchecked";
 pub const OFFERS_HOARDED: &str = "offers_hoarded";
 pub const CLAIM_WAITS: &str = "claim_waits";
 pub const CLAIM_IMPOSSIBLE: &str = "claim_impossible";
+pub const NOTIFY_FAILS: &str = "notify_fails";
+pub const NOTIFY_SILENCED: &str = "notify_silenced";
 pub const OPERATION_RUNNING: &str = "operation_running";
 pub const OPERATION_FAILED: &str = "operation_failed";
 
@@ -69,6 +72,10 @@ pub const NOTES: &[(&str, &str)] = &[
         "The last restore test of an app or a volume has passed, at this time.",
     ),
     (
+        SINGLE_POINT,
+        "Losing one host, rack or zone would take the leader, a domain, or data without a backup.",
+    ),
+    (
         RESERVE_HOST,
         "Losing one host would leave apps without enough capacity.",
     ),
@@ -97,6 +104,11 @@ pub const NOTES: &[(&str, &str)] = &[
         "Waiting work would not fit even if all agents were empty.",
     ),
     (
+        NOTIFY_FAILS,
+        "A message about a problem, or the regular ping, cannot be delivered.",
+    ),
+    (NOTIFY_SILENCED, "Messages about new problems are silenced."),
+    (
         OPERATION_RUNNING,
         "An operation is running, such as a drain or the move of a volume.",
     ),
@@ -122,6 +134,7 @@ pub fn find(cluster: &Cluster) -> Vec<Fault> {
         .chain(single_master(cluster))
         .chain(refused)
         .chain(duplicates::unverified(cluster))
+        .chain(cluster.notify_notes.iter().cloned())
         .collect()
 }
 

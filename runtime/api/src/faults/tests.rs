@@ -140,6 +140,24 @@ fn a_job_that_has_succeeded_since_its_failures_is_no_fault() {
 }
 
 #[test]
+fn a_crash_loop_that_has_ended_does_not_return_with_one_more_failure() {
+    let mut cluster = sample::cluster(Size::Well);
+    cluster.set_roles([]);
+    let mut task = cluster.tasks().iter().next().cloned().unwrap();
+    (task.name, task.labels) = ("mended".into(), [].into());
+    let mut is_reported_after = |state, minutes_ago: u64, number: u64| {
+        task.id = format!("mended.{number}").into();
+        (task.state, task.changed_at) = (state, Moment(NOW.0 - minutes_ago * MINUTE + number));
+        cluster.put_task(task.clone());
+        texts(&cluster).concat().contains("mended failed")
+    };
+    let crashes = [0, 1, 2].map(|number| is_reported_after(TaskState::Failed, 8, number));
+    assert_eq!(crashes, [false, false, true]);
+    assert!(!is_reported_after(TaskState::Running, 7, 3));
+    assert!(!is_reported_after(TaskState::Failed, 1, 3));
+}
+
+#[test]
 fn the_tasks_of_a_silent_agent_are_unknown_and_the_wait_is_named() {
     let mut cluster = sample::cluster(Size::Well);
     cluster.set_roles([]);

@@ -29,6 +29,8 @@ pub struct Claim {
     /// The tasks that are being stopped, as far as the caller may see them.
     pub victims: Vec<Victim>,
     pub victim_count: u32,
+    /// Whether the free capacity is kept for the guarantees of other roles.
+    pub waits_for_guarantees: bool,
 }
 
 /// A task that is being stopped for a claim.

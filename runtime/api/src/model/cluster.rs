@@ -105,6 +105,8 @@ pub struct Cluster {
     /// The releases of masters and agents, by address. Nodes that never responded are absent.
     pub releases: HashMap<Arc<str>, Release>,
     pub reserve: Reserve,
+    /// The notes about the messages that the leader sends.
+    pub notify_notes: Vec<crate::faults::Fault>,
     /// One message for each libmesos scheduler that is being refused, with the reason.
     pub refused_drivers: Vec<String>,
     pub agent_wait: Option<AgentWait>,

@@ -22,6 +22,24 @@ struct Recent {
     at: VecDeque<Moment>,
     newest: Option<Status>,
     task_id: Arc<str>,
+    /// When the first task after the newest failure began to run.
+    running_since: Option<Moment>,
+}
+
+impl Recent {
+    /// Whether a task has run for much longer than those that failed, so that their cause is gone.
+    fn is_over(&self, now: Moment) -> bool {
+        let (Some(first), Some(last), Some(since)) =
+            (self.at.front(), self.at.back(), self.running_since)
+        else {
+            return false;
+        };
+        // The pace of one failure is unknown.
+        let Some(gap) = last.since(*first).checked_div(self.at.len() as u64 - 1) else {
+            return false;
+        };
+        now.since(since) > MINUTE.max(2 * gap)
+    }
 }
 
 /// An app whose tasks failed recently.
@@ -42,6 +60,15 @@ impl Failures {
     /// discards the job's earlier failures instead.
     pub(super) fn add(&mut self, task: &Task) {
         let has_job_succeeded = task.state == TaskState::Finished && job_of(&task.id).is_some();
+        if task.state == TaskState::Running && !self.0.is_empty() {
+            let key = (task.framework_id.clone(), Box::from(task.app()));
+            if let Some(recent) = self.0.get_mut(&key)
+                && recent.at.back().is_some_and(|last| *last < task.changed_at)
+                && job_of(&task.id).is_none()
+            {
+                recent.running_since.get_or_insert(task.changed_at);
+            }
+        }
         if task.state.family() != Family::Bad && !has_job_succeeded {
             return;
         }
@@ -65,6 +92,12 @@ impl Failures {
             }
         }
         let recent = self.0.entry(key).or_default();
+        if recent.is_over(task.changed_at) {
+            recent.at.clear();
+        }
+        recent
+            .running_since
+            .take_if(|since| *since <= task.changed_at);
         // Insert in time order, because snapshots list tasks in the order of their ids.
         let at = recent
             .at
@@ -116,7 +149,7 @@ impl Failures {
         for ((framework_id, app), recent) in &self.0 {
             let old = recent.at.partition_point(|at| *at < since);
             let count = recent.at.len() - old;
-            if count >= least {
+            if count >= least && !recent.is_over(now) {
                 let first = recent.at[old];
                 let newest = recent.newest.as_ref();
                 failing.push(Failing {

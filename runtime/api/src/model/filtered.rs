@@ -47,6 +47,7 @@ impl Cluster {
             maintenance: self.maintenance.clone(),
             releases: self.releases.clone(),
             reserve: self.reserve.filtered(&|id| visible.app(id)),
+            notify_notes: self.notify_notes.clone(),
             refused_drivers: self.refused_drivers.clone(),
             agent_wait: self.agent_wait,
             duplicates: self.duplicates.clone(),

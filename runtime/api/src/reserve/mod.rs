@@ -1,11 +1,14 @@
-//! Failover capacity: whether apps would still fit after the loss of a host or rack, and whether
-//! their next rolling update would fit.
+//! What the loss of each host, rack and zone would do, and whether the next rolling update of each
+//! app would fit.
 //!
 //! A server takes an export of the cluster, runs [`Reserve::of`] without holding a lock, and stores
 //! the result in the cluster. The check does not simulate time, so each note suggests a `tepui
 //! rehearse` command that does.
 
+mod risks;
 mod trials;
+
+pub use risks::{FindingRow, LostDataRow, RiskRow, Risks, StopRow, risks};
 
 use crate::faults::Fault;
 use crate::faults::notes::{RESERVE_HOST, RESERVE_RACK, RESERVE_UNCHECKED, RESERVE_UPGRADE};
@@ -16,6 +19,8 @@ use crate::schedulers::Api;
 use crate::text::counted;
 use std::cmp::Reverse;
 use std::sync::Arc;
+use tepui_capacity::impact::{Impact, Unit, UnitKind};
+use tepui_core::time::Wall;
 
 /// The maximum length of a name in a note, in bytes.
 const NAME_BYTES_MAX: usize = 80;
@@ -47,13 +52,17 @@ struct AppName {
     scheduler: Arc<str>,
 }
 
-/// A host or rack whose loss would leave instances unable to be scheduled.
+/// What the loss of a host, a rack or a zone would do.
 #[derive(Clone, Debug)]
-struct Loss {
-    /// The host or rack, as an argument for `tepui rehearse --lose`: `HOST` or `rack=NAME`.
-    name: String,
+struct Risk {
+    unit: Unit,
+    /// Whether the unit has all agents, so that no note could suggest anything.
+    is_everything: bool,
+    /// Whether there is no verdict on capacity.
+    is_uncertain: bool,
     /// How many instances of each app would not fit.
-    apps: Vec<(AppName, usize)>,
+    unplaced: Vec<(AppName, usize)>,
+    impact: Impact,
 }
 
 /// The result of the latest check of spare capacity: whether the apps would still fit after the
@@ -62,11 +71,11 @@ struct Loss {
 pub struct Reserve {
     /// Whether the first check is still running.
     is_pending: bool,
-    hosts: Vec<Loss>,
-    racks: Vec<Loss>,
+    checked_at: Option<Wall>,
+    /// The number of reachable agents.
+    agents: usize,
+    risks: Vec<Risk>,
     upgrades: Vec<AppName>,
-    unchecked_hosts: usize,
-    unchecked_racks: usize,
     unchecked_apps: Vec<AppName>,
     /// Whether the check was skipped, because the cluster is too large or could not be exported.
     is_unchecked: bool,
@@ -99,17 +108,30 @@ impl Reserve {
     /// Whether some hosts, racks or apps got no verdict.
     #[must_use]
     pub fn is_incomplete(&self) -> bool {
-        self.unchecked_hosts + self.unchecked_racks + self.unchecked_apps.len() > 0
+        self.risks.iter().any(|risk| risk.is_uncertain) || !self.unchecked_apps.is_empty()
+    }
+
+    /// The risks of the units of one kind, except a unit that is the whole cluster.
+    fn parts(&self, kind: UnitKind) -> impl Iterator<Item = &Risk> {
+        let risks = self.risks.iter();
+        risks.filter(move |risk| risk.unit.kind == kind && !risk.is_everything)
+    }
+
+    /// The losses after which instances would not fit.
+    fn short(&self, kind: UnitKind) -> Vec<&Risk> {
+        Vec::from_iter(self.parts(kind).filter(|risk| !risk.unplaced.is_empty()))
+    }
+
+    fn uncertain(&self, kind: UnitKind) -> usize {
+        self.parts(kind).filter(|risk| risk.is_uncertain).count()
     }
 
     /// A copy without the apps whose ids are not visible.
     pub(crate) fn filtered(&self, is_visible: &dyn Fn(&str) -> bool) -> Reserve {
         let mut own = self.clone();
-        for losses in [&mut own.hosts, &mut own.racks] {
-            losses.retain_mut(|loss| {
-                loss.apps.retain(|(app, _)| is_visible(&app.id));
-                !loss.apps.is_empty()
-            });
+        for risk in &mut own.risks {
+            risk.unplaced.retain(|(app, _)| is_visible(&app.id));
+            risk.impact.retain(is_visible);
         }
         own.upgrades.retain(|app| is_visible(&app.id));
         own.unchecked_apps.retain(|app| is_visible(&app.id));
@@ -117,14 +139,15 @@ impl Reserve {
     }
 }
 
-/// Returns at most one note each for hosts, racks, rolling updates, and anything that was not
-/// checked.
+/// Returns at most one note each for single points of failure, for the capacity after the loss of a
+/// host or a rack, for rolling updates, and for anything that was not checked.
 #[must_use]
 pub fn notes(cluster: &Cluster) -> Vec<Fault> {
     let reserve = &cluster.reserve;
     let notes = [
-        of_losses(RESERVE_HOST, "host", &reserve.hosts),
-        of_losses(RESERVE_RACK, "rack", &reserve.racks),
+        risks::note(reserve),
+        of_losses(RESERVE_HOST, "host", &reserve.short(UnitKind::Host)),
+        of_losses(RESERVE_RACK, "rack", &reserve.short(UnitKind::Rack)),
         of_upgrades(&reserve.upgrades),
         of_unchecked(cluster),
     ];
@@ -132,13 +155,14 @@ pub fn notes(cluster: &Cluster) -> Vec<Fault> {
 }
 
 /// Builds the note for the host or rack whose loss would be worst. `thing` is `host` or `rack`.
-fn of_losses(id: &str, thing: &str, losses: &[Loss]) -> Option<Fault> {
-    let missing = |loss: &Loss| loss.apps.iter().map(|(_, count)| count).sum::<usize>();
-    let worst = (losses.iter()).max_by_key(|loss| (missing(loss), Reverse(&loss.name)))?;
-    let (app, _) = (worst.apps.iter()).max_by_key(|(app, count)| (count, Reverse(app)))?;
-    let (name, filter) = match worst.name.split_once('=') {
-        Some((key, value)) => (value, link::pair("attribute", key, value)),
-        None => (&*worst.name, format!("agent:{}", worst.name)),
+fn of_losses(id: &str, thing: &str, losses: &[&Risk]) -> Option<Fault> {
+    let missing = |loss: &Risk| loss.unplaced.iter().map(|(_, count)| count).sum::<usize>();
+    let worst = (losses.iter()).max_by_key(|loss| (missing(loss), Reverse(&loss.unit.name)))?;
+    let (app, _) = (worst.unplaced.iter()).max_by_key(|(app, count)| (count, Reverse(app)))?;
+    let Unit { name, selector, .. } = &worst.unit;
+    let filter = match selector.split_once('=') {
+        Some((key, value)) => link::pair("attribute", key, value),
+        None => format!("agent:{name}"),
     };
     let text = format!(
         "Losing {thing} {}{} would leave {} of {}{} without capacity",
@@ -146,12 +170,12 @@ fn of_losses(id: &str, thing: &str, losses: &[Loss]) -> Option<Fault> {
         more(losses.len(), thing, [" (the worst of ", ")"]),
         counted(missing(worst), "instance"),
         start(&app.id, NAME_BYTES_MAX),
-        more(worst.apps.len(), "app", [" and others (", ")"]),
+        more(worst.unplaced.len(), "app", [" and others (", ")"]),
     );
     Some(Fault {
         count: losses.len(),
         page: link::list("agents", filter),
-        command: rehearsal(format!("--lose={}", worst.name), app),
+        command: rehearsal(format!("--lose={selector}"), app),
         ..Fault::warning(id, &text, &["agents"])
     })
 }
@@ -180,8 +204,8 @@ fn of_unchecked(cluster: &Cluster) -> Option<Fault> {
         one.state == FrameworkState::Connected && (reserve.is_pending || reserve.is_unchecked)
     });
     let parts = [
-        (reserve.unchecked_hosts, "host"),
-        (reserve.unchecked_racks, "rack"),
+        (reserve.uncertain(UnitKind::Host), "host"),
+        (reserve.uncertain(UnitKind::Rack), "rack"),
         (reserve.unchecked_apps.len(), "app"),
         (unread.count(), "scheduler"),
     ];

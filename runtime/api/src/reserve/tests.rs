@@ -3,6 +3,7 @@ use crate::model::{Cluster, Framework};
 use crate::sample::{self, Size};
 use crate::schedulers::Api;
 use std::sync::Arc;
+use tepui_capacity::impact::UnitKind::{Host, Rack};
 use tepui_capacity::sample::{
     Cluster as Site, agent_id, app, constrained, role, with_port, with_volume,
 };
@@ -34,10 +35,10 @@ fn run(mut site: Site, app: &App, hosts: &[usize]) -> Site {
 /// Lists the hosts, racks and rolling updates that lack capacity.
 fn short_in(export: &Export) -> String {
     let reserve = Reserve::of(export);
-    assert_eq!(reserve.unchecked_hosts + reserve.unchecked_racks, 0);
+    assert_eq!(reserve.uncertain(Host) + reserve.uncertain(Rack), 0);
     assert_eq!(reserve.unchecked_apps, []);
-    let losses = reserve.hosts.iter().chain(&reserve.racks);
-    let mut names = Vec::from_iter(losses.map(|loss| loss.name.replace("host", "h")));
+    let losses = reserve.short(Host).into_iter().chain(reserve.short(Rack));
+    let mut names = Vec::from_iter(losses.map(|loss| loss.unit.selector.replace("host", "h")));
     names.sort();
     names.extend(reserve.upgrades.iter().map(|app| app.id.to_string()));
     names.join(" ")
@@ -77,7 +78,10 @@ fn an_instance_needs_its_room_on_one_host() {
     assert_eq!(short(&run(site(4), &plain("/api", 1), &[0])), "");
     // The small instance may take the offer of the only host that fits the large one.
     let by_order = Reserve::of(&run(site(3), &plain("/api", 1), &[0]).export());
-    assert_eq!((by_order.hosts.len(), by_order.unchecked_hosts), (0, 1));
+    assert_eq!(
+        (by_order.short(Host).len(), by_order.uncertain(Host)),
+        (0, 1)
+    );
     // Each app alone could recover from the loss of `h0`, but both would need the same free
     // capacity, so `h0` is reported.
     let tight = run(hosts(&[4, 3]), &plain("/web", 2), &[0]);

@@ -1,17 +1,14 @@
-//! Simulates the loss of each host and rack, and a rolling update of each app, on an export of the
-//! cluster.
+//! Simulates the loss of each host, rack and zone, and a rolling update of each app, on an export
+//! of the cluster.
 
-use super::{AppName, Loss, Reserve};
+use super::{AppName, Reserve, Risk};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use tepui_capacity::{Capacity, Cause, Name, Outage, STEPS_DEFAULT, Verdict};
+use tepui_capacity::impact::{Unit, UnitKind, units};
+use tepui_capacity::{Capacity, Cause, Name, STEPS_DEFAULT, Verdict};
 use tepui_core::ids::AgentId;
-use tepui_core::model::AgentInfo;
 use tepui_export::{AgentState, Export};
 use tepui_services::{Change, PathId};
-
-/// The attributes that can name a rack. The first that any agent has is used.
-const RACK_NAMES: [&str; 2] = ["rack", "rack_id"];
 
 impl From<Name> for AppName {
     fn from(name: Name) -> AppName {
@@ -30,30 +27,50 @@ impl Reserve {
         Reserve::within(export, STEPS_DEFAULT)
     }
 
-    /// Runs the checks with a budget of `steps` each for all hosts, all racks and all rolling
-    /// updates.
+    /// Runs the checks with a budget of `steps` each for all hosts, all racks, all zones and all
+    /// rolling updates.
     pub(super) fn within(export: &Export, steps: u64) -> Reserve {
         let Ok(mut capacity) = Capacity::of(export) else {
             return Reserve::unchecked();
         };
         // Preemptible tasks count as spare capacity, whichever of them would be stopped.
         capacity.skip_victims();
-        let mut reserve = Reserve::default();
+        let agents = export.agents.values();
+        let mut reserve = Reserve {
+            agents: (agents.filter(|one| !matches!(one.state, AgentState::Unreachable(_)))).count(),
+            ..Reserve::default()
+        };
         capacity.set_steps(steps);
         reserve.upgrade_each(&mut capacity);
-        capacity.set_steps(steps);
-        let host = |agent: &AgentInfo| Some(agent.hostname.clone());
-        (reserve.hosts, reserve.unchecked_hosts) = lose_each(&capacity, export, &host);
-        let is_used = |key: &&str| {
-            let mut agents = export.agents.values();
-            agents.any(|agent| attribute(&agent.info, key).is_some())
-        };
-        if let Some(key) = RACK_NAMES.into_iter().find(is_used) {
+        let units = by_size(export, units(export));
+        for kind in [UnitKind::Host, UnitKind::Rack, UnitKind::Zone] {
             capacity.set_steps(steps);
-            let rack = |agent: &AgentInfo| Some(format!("{key}={}", attribute(agent, key)?));
-            (reserve.racks, reserve.unchecked_racks) = lose_each(&capacity, export, &rack);
+            for unit in units.iter().filter(|unit| unit.kind == kind) {
+                reserve.lose(&capacity, export, unit);
+            }
         }
+        reserve.checked_at = Some(export.taken_at);
         reserve
+    }
+
+    fn lose(&mut self, capacity: &Capacity<'_>, export: &Export, unit: &Unit) {
+        let (verdict, impact) = capacity.lose(unit);
+        let mut risk = Risk {
+            unit: unit.clone(),
+            is_everything: unit.agents.len() == self.agents,
+            is_uncertain: matches!(verdict, Verdict::CannotTell(_)),
+            unplaced: Vec::new(),
+            impact,
+        };
+        if let Verdict::DoesNotFit(shortfalls) = verdict {
+            // Count only instances that can move. Spare capacity would not help the others.
+            let movable = shortfalls
+                .into_iter()
+                .filter(|one| one.cause == Cause::Room);
+            risk.unplaced = movable.map(|one| (one.name.into(), one.missing)).collect();
+        }
+        risk.is_uncertain &= export.frameworks.iter().any(|one| one.apps().is_some());
+        self.risks.push(risk);
     }
 
     fn upgrade_each(&mut self, capacity: &mut Capacity<'_>) {
@@ -79,56 +96,20 @@ impl Reserve {
     }
 }
 
-fn attribute(agent: &AgentInfo, name: &str) -> Option<String> {
-    let found = agent.attributes.iter().find(|one| *one.name == *name)?;
-    Some(found.value.to_string())
-}
-
-/// Simulates losing each group of agents that have the same name (a host or a rack). Returns the
-/// losses after which instances do not fit, and the number of groups that could not be checked.
-fn lose_each(
-    capacity: &Capacity<'_>,
-    export: &Export,
-    name_of: &dyn Fn(&AgentInfo) -> Option<String>,
-) -> (Vec<Loss>, usize) {
-    let mut groups: BTreeMap<String, Vec<AgentId>> = BTreeMap::new();
-    let mut agents = 0;
-    for (id, agent) in &export.agents {
-        if !matches!(agent.state, AgentState::Unreachable(_)) {
-            agents += 1;
-            if let Some(name) = name_of(&agent.info) {
-                groups.entry(name).or_default().push(id.clone());
-            }
-        }
-    }
+/// Puts the units with the most cpus of apps first, in case the step budget runs out.
+fn by_size(export: &Export, mut units: Vec<Unit>) -> Vec<Unit> {
     let mut cpus: BTreeMap<&AgentId, i64> = BTreeMap::new();
     let schedulers = export.frameworks.iter().filter(|one| one.apps().is_some());
     for task in schedulers.flat_map(|one| &one.tasks) {
         *cpus.entry(&task.agent_id).or_default() += task.resources.scalar("cpus").milli();
     }
-    // Skip a group that is the whole cluster, since no spare capacity could help.
-    let mut groups = Vec::from_iter(groups.into_iter().filter(|(_, ids)| ids.len() < agents));
-    // Check the largest losses first, in case the step budget runs out.
-    groups.sort_by_cached_key(|(_, ids)| {
-        Reverse(ids.iter().filter_map(|id| cpus.get(id)).sum::<i64>())
+    units.sort_by_cached_key(|unit| {
+        Reverse(
+            unit.agents
+                .iter()
+                .filter_map(|id| cpus.get(id))
+                .sum::<i64>(),
+        )
     });
-    let mut losses = Vec::new();
-    let mut unchecked = 0;
-    for (name, ids) in groups {
-        match capacity.outage_of_movable(&ids, Outage::Loss) {
-            Verdict::Fits | Verdict::FitsByPreempting(_) => {}
-            Verdict::CannotTell(_) => unchecked += 1,
-            Verdict::DoesNotFit(shortfalls) => {
-                // Count only instances that can move. Spare capacity would not help the others.
-                let movable = shortfalls
-                    .into_iter()
-                    .filter(|one| one.cause == Cause::Room);
-                let apps = Vec::from_iter(movable.map(|one| (one.name.into(), one.missing)));
-                if !apps.is_empty() {
-                    losses.push(Loss { name, apps });
-                }
-            }
-        }
-    }
-    (losses, unchecked)
+    units
 }

@@ -5,7 +5,8 @@ use crate::answer::{Context, Given, Need, Refusal, Stop};
 use crate::faults::notes::{NOTES, OFFERS_HOARDED};
 use crate::faults::{self, Fault};
 use crate::model::{Event, Window};
-use crate::schedulers::Survey;
+use crate::reserve::{self, Risks};
+use crate::schedulers::{Api, Survey, is_awaited};
 use crate::view::{
     self, AgentDetail, AgentRow, ClaimRow, Fit, FrameworkDetail, FrameworkRow, List, Masters,
     OfferRow, Overview, Resources, RoleDetail, RoleRow, Search, Shape, Why, WhyQuestion,
@@ -63,6 +64,13 @@ pub fn search(context: &Context<'_>) -> Result<Search, Stop> {
     let found = view::search(context.cluster, q, context.request.now);
     let mut view = found.map_err(Refusal::Filter)?;
     view.add(&survey);
+    view.unchecked.clone_from(&survey.problems);
+    for api in survey.absent {
+        let things = api.things();
+        view.unchecked.push(format!(
+            "The {things} are left out: their scheduler is disconnected."
+        ));
+    }
     Ok(view)
 }
 
@@ -141,7 +149,13 @@ pub fn frameworks(context: &Context<'_>) -> Result<List<FrameworkRow>, Stop> {
 pub fn framework(context: &Context<'_>) -> Result<FrameworkDetail, Stop> {
     let name = context.name(0);
     let next = "A master keeps the last frameworks that ended.";
-    let unknown = || Refusal::NotFound(format!("There is no framework {name}."), next.to_string());
+    let unknown = || {
+        let mut apis = [Api::Marathon, Api::Chronos].into_iter();
+        match apis.find(|api| is_awaited(context, *api)) {
+            Some(api) => Refusal::AwaitsScheduler(api),
+            None => Refusal::NotFound(format!("There is no framework {name}."), next.to_string()),
+        }
+    };
     Ok(view::framework(context.cluster, name).ok_or_else(unknown)?)
 }
 
@@ -164,6 +178,10 @@ pub fn offers(context: &Context<'_>) -> Result<List<OfferRow>, Stop> {
 pub fn claims(context: &Context<'_>) -> Result<List<ClaimRow>, Stop> {
     let found = view::claims(context.cluster, context.asked(), context.request.now);
     Ok(found.map_err(Refusal::Filter)?)
+}
+
+pub fn risks(context: &Context<'_>) -> Result<Risks, Stop> {
+    Ok(reserve::risks(context.cluster))
 }
 
 pub fn maintenance(context: &Context<'_>) -> Result<List<Window>, Stop> {

@@ -30,6 +30,7 @@ use crate::log::Log;
 use crate::model::{Event, Window};
 #[cfg(test)]
 use crate::openapi;
+use crate::reserve::Risks;
 use crate::rights::Verb;
 use crate::schedulers::queue::{Queue, SubmissionDetail};
 use crate::schedulers::{Calendar, Deployment, Graph, GroupDetail, JobDetail, Rows};
@@ -161,6 +162,8 @@ routes! {
     /// Lists the claims of waiting work.
     list_claims = Get "claims" [q, sort, limit, after]:
         ViewOffers on All => cluster::claims -> List<ClaimRow>;
+    /// What the loss of each host, rack and zone would do.
+    get_risks = Get "risks": ViewAgents on All => cluster::risks -> Risks;
     /// Lists maintenance windows.
     list_maintenance = Get "maintenance":
         GetMaintenanceSchedules on All => cluster::maintenance -> List<Window>;

@@ -36,6 +36,7 @@ pub use apps::{
     Progress, Service, app,
 };
 pub use calendar::{Calendar, CalendarRow, SLOTS};
+pub(crate) use connection::is_awaited;
 pub use connection::{Api, Call, Calls, Connection, Reply, Scheduler};
 pub use definitions::ListedDefinition;
 pub use deployments::{ChangeReport, Deployment, Step, StepApp};

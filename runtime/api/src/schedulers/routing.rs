@@ -3,7 +3,7 @@
 
 use super::report::report;
 use super::{Api, AppDetail, AppsWithAlerts, Call, Connection, Stop, counted};
-use crate::faults::Fault;
+use crate::faults::{Fault, Severity};
 use crate::link;
 use crate::query::start;
 use crate::text::shortened;
@@ -43,6 +43,9 @@ report! {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub balancer: Option<String> => "balancer" if some,
         pub text: String => "text",
+        /// Whether no load balancer serves the app.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub critical: bool => "critical" if set,
     }
 }
 
@@ -82,8 +85,11 @@ report! {
         pub path: Option<String> => "path",
         pub tcp_port: Option<u16> => "tcpPort",
         pub app: String => "app",
-        /// False if the address belongs to another app.
+        /// False if the address belongs to another app, or the cluster has no load balancer.
         pub served: bool => "served",
+        /// Whether only the lack of a load balancer keeps it from being served.
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        pub lacks_balancer: bool => "lacksBalancer" if set,
         /// `auto`, `none` or `secret`.
         pub tls: Option<String> => "tls",
         pub secret: Option<String> => "secret",
@@ -219,7 +225,9 @@ pub(crate) fn faults(alerts: &[RoutingAlert], scheduler: &str) -> Vec<Fault> {
             page: link::to(&["apps"]),
             ..Fault::warning(id, text, &[command])
         };
-        let mut alerts = alerts.iter().filter(|alert| alert.kind == kind);
+        let mut alerts = Vec::from_iter(alerts.iter().filter(|alert| alert.kind == kind));
+        alerts.sort_by_key(|alert| !alert.critical);
+        let mut alerts = alerts.into_iter();
         for alert in alerts.by_ref().take(LISTED) {
             let mut fault = general("");
             let mut text = alert.text.replace(['\n', '\r'], " ");
@@ -231,6 +239,9 @@ pub(crate) fn faults(alerts: &[RoutingAlert], scheduler: &str) -> Vec<Fault> {
                 fault.page += ANCHOR;
             }
             fault.text = shortened(text.trim_end_matches('.'), TEXT_BYTES_MAX);
+            if alert.critical {
+                fault.severity = Severity::Critical;
+            }
             faults.push(fault);
         }
         let count = alerts.count();

@@ -58,6 +58,8 @@ pub struct Survey {
     pub jobs: Option<Rows<Job>>,
     /// For each connected scheduler that returned no list, the reason.
     pub problems: Vec<String>,
+    /// The APIs whose schedulers are disconnected.
+    pub absent: Vec<Api>,
 }
 
 impl Survey {
@@ -94,6 +96,12 @@ impl Survey {
             to.filter(|to| to.is_connected() && context.may(verb, &Object::All))
         };
         let mut survey = Survey::default();
+        for api in [Api::Marathon, Api::Chronos] {
+            let to = Connection::open(context, api, "");
+            if to.map_or_else(|| super::is_awaited(context, api), |to| !to.is_connected()) {
+                survey.absent.push(api);
+            }
+        }
         let mut replies = 0;
         if let Some(mut to) = open(Api::Marathon, Verb::ViewApps) {
             replies += usize::from(to.has_address());

@@ -325,6 +325,10 @@ impl<'a> ClaimDescriber<'a> {
             }]
         };
         match claim.state {
+            _ if claim.waits_for_guarantees => one(
+                "The guarantee of another role keeps the free capacity. Lower it, or add an agent.",
+                &["quota"],
+            ),
             ClaimState::Waiting | ClaimState::Holding if self.cluster.marked.is_empty() => one(
                 "Add an agent, or mark the role of less important work as preemptible.",
                 &["quota", "preemptible", "--help"],

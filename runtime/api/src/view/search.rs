@@ -23,6 +23,9 @@ pub struct Search {
     /// The first few matching apps and jobs of the default schedulers.
     #[serde(default)]
     pub scheduled: Vec<Scheduled>,
+    /// Says which schedulers could not be searched.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unchecked: Vec<String>,
 }
 
 /// An app or a job that matches the search.
@@ -69,6 +72,7 @@ const PAGES: &[(&str, &str, &str)] = &[
     ("Roles", "/ui/roles", "quota weight guarantee limit share"),
     ("Why is it waiting?", "/ui/why", "pending stuck offers"),
     ("Offers", "/ui/offers", "rescind"),
+    ("Risks", "/ui/risks", "single point of failure survive loss"),
     ("Claims", "/ui/claims", "preemption held waiting"),
     ("Operations", "/ui/operations", "progress cancel"),
     ("Maintenance", "/ui/maintenance", "schedule windows down up"),
@@ -147,6 +151,7 @@ pub fn search(cluster: &Cluster, q: &str, now: Moment) -> Result<Search, Problem
     let word = q.to_lowercase();
     let roles = roles(cluster).items.into_iter().map(|row| row.role.name);
     Ok(Search {
+        unchecked: Vec::new(),
         q: q.to_string(),
         tasks: tasks.unwrap_or_default(),
         agents: agents.unwrap_or_default(),

@@ -6,6 +6,7 @@ pub mod backups;
 pub mod hosts;
 pub mod maintenance;
 pub mod moves;
+pub mod notify;
 pub mod operations;
 pub mod others;
 pub mod roles;

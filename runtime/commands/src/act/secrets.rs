@@ -250,7 +250,7 @@ fn list(session: &mut Session<'_, '_>, as_json: bool) -> Result<(), Failure> {
 }
 
 /// The caller's permissions. If the masters do not report them, every secret counts as visible.
-fn own_rights(session: &mut Session<'_, '_>) -> Rights {
+pub fn own_rights(session: &mut Session<'_, '_>) -> Rights {
     let me = session.call::<Whoami>(WHOAMI, None::<&()>);
     me.map_or_else(|_| Rights::all(), |me| me.rights)
 }

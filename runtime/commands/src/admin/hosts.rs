@@ -57,6 +57,10 @@ impl Hosts {
             Some(Verb::Revoke { host }) => {
                 (self.how).confirm(session, format!("Revoke the host {host} forever?"))?;
                 send(session, api::REVOKE, &api::Id { id: host.clone() })?;
+                session.hint(format_args!(
+                    "If it ran a load balancer, run `tepui balancer add` for it after it has \
+                     joined again."
+                ));
                 let remove = command(&["hosts", "remove", host]);
                 let text = format!(
                     "Revoked {host}. To replace its tasks at once, and remove its master: {remove}"

@@ -77,6 +77,38 @@ impl Names {
     }
 }
 
+/// A line as a terminal would leave it, with its colours if `has_colour`. Other control characters
+/// become symbols, so that a task cannot forge the prefix of a line.
+fn readable(line: &str, has_colour: bool) -> String {
+    // A progress bar overwrites its line.
+    let mut rest = line
+        .rsplit('\r')
+        .find(|part| !part.is_empty())
+        .unwrap_or_default();
+    let mut shown = String::new();
+    let mut is_coloured = false;
+    while let Some((before, after)) = rest.split_once("\x1b[") {
+        shown += &plain_line(before);
+        let tail = after.trim_start_matches(|c: char| c.is_ascii_digit() || c == ';');
+        rest = if let Some(next) = tail.strip_prefix('m') {
+            if has_colour {
+                shown += "\x1b[";
+                shown += &after[..after.len() - next.len()];
+                is_coloured = true;
+            }
+            next
+        } else {
+            shown += &plain_line("\x1b[");
+            after
+        };
+    }
+    shown += &plain_line(rest);
+    if is_coloured {
+        shown += "\x1b[0m";
+    }
+    shown
+}
+
 pub struct Printer {
     times: Times,
     /// Whether lines are sorted by their times. Otherwise each task's lines stay together.
@@ -115,9 +147,12 @@ impl Printer {
                 (false, false) => format!("{time} {name}"),
                 _ => time + &name,
             };
-            let text = plain_line(&line.text);
+            let text = match session.around.screen {
+                None if prefix.is_empty() => line.text,
+                _ => readable(&line.text, session.around.has_colour),
+            };
             let shown = if prefix.is_empty() {
-                text.into_owned()
+                text
             } else {
                 let prefix = toned(&prefix, Tone::Quiet, session.around.has_colour);
                 format!("{prefix} {text}")
@@ -150,4 +185,14 @@ impl Printer {
         }
         Ok(session.around.out.flush()?)
     }
+}
+
+#[test]
+fn colours_are_shown_or_stripped_and_other_sequences_stay_symbols() {
+    let line = "10%\r\x1b[1;31mfailed\x1b[m \x1b[2J\r";
+    assert_eq!(readable(line, false), "failed \u{241b}[2J");
+    assert_eq!(
+        readable(line, true),
+        "\x1b[1;31mfailed\x1b[m \u{241b}[2J\x1b[0m"
+    );
 }

@@ -9,6 +9,9 @@ use tepui_api::Text;
 use tepui_api::time::Moment;
 use tepui_api::view::TaskRow;
 
+/// A longer line is printed in parts.
+const LINE_BYTES_MAX: usize = 4 << 20;
+
 /// How much is read at a time, in bytes.
 const PART: u64 = 64 * 1024;
 
@@ -106,6 +109,9 @@ impl Source {
             text.insert_str(0, &part.text);
             begin = from;
         }
+        if begin > 0 && !text.contains('\n') {
+            text.push('\n');
+        }
         let mut all = self.lines(&text, times);
         if all.len() > lines || begin > self.missed {
             // Do not report output as missed if it was deleted before the requested lines begin.
@@ -186,7 +192,7 @@ impl Source {
         }
     }
 
-    /// Returns the complete lines. Buffers the remainder, unless it is longer than a chunk. `times`
+    /// Returns the complete lines. Buffers the remainder, unless it is too long. `times`
     /// has one entry for each line of `text`.
     fn lines(&mut self, text: &str, mut times: Vec<Option<Moment>>) -> Vec<Line> {
         if !self.rest.is_empty() {
@@ -195,7 +201,7 @@ impl Source {
         self.rest.push_str(text);
         let end = match self.rest.rfind('\n') {
             Some(at) => at + 1,
-            None if self.rest.len() as u64 >= PART => self.rest.len(),
+            None if self.rest.len() >= LINE_BYTES_MAX => self.rest.len(),
             None => 0,
         };
         let rest = self.rest.split_off(end);

@@ -66,6 +66,7 @@ fn captured(
         settings: None,
         mesos_master: None,
         program: around.program,
+        unanswered: None,
     };
     run(&mut Session {
         around: &mut inner,

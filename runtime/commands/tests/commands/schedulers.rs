@@ -206,3 +206,34 @@ fn why_names_the_agent_whose_disk_is_full() {
         assert!(ran.out.contains(&text), "{words:?}: {}", ran.out);
     }
 }
+
+#[test]
+fn a_scheduler_that_does_not_answer_is_neither_well_nor_empty() {
+    let mut place = Place::new(Size::Well);
+    place.fake.unanswered = usize::MAX;
+    let status = place.run(&["status"]).out;
+    assert!(
+        status.contains("Not all was checked") && !status.contains("No problems"),
+        "{status}"
+    );
+    let check = place.run(&["check", "app_short"]);
+    assert!(
+        check.code == 3 && check.out.starts_with("TEPUI UNKNOWN"),
+        "{}",
+        check.out
+    );
+    assert_eq!(
+        place
+            .run(&["check", "app_short", "--ignore=unchecked"])
+            .code,
+        0
+    );
+    for command in ["why", "search", "logs"] {
+        let ran = place.run(&[command, "/bank/ledger"]);
+        assert!(
+            ran.code == 1 && ran.errors.contains("tepui: cannot "),
+            "{command}: {}",
+            ran.errors
+        );
+    }
+}

@@ -147,10 +147,7 @@ fn logs_follow_until_the_task_ends() {
         .to_string();
     let ran = place.run(&["logs", "-f", "-n", "1", &task]);
     assert_eq!((ran.code, &*ran.errors), (0, ""));
-    assert_eq!(
-        ran.out,
-        "\u{241b}[31mred\u{241b}[0m alert\none more\nhalf a line\n"
-    );
+    assert_eq!(ran.out, "\x1b[31mred\x1b[0m alert\none more\nhalf a line\n");
 }
 
 #[test]

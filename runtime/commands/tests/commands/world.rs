@@ -447,6 +447,7 @@ impl Place {
         let code = run(
             &command,
             &mut Environment {
+                unanswered: None,
                 world: &mut self.fake,
                 out,
                 errors: &mut errors,

@@ -277,6 +277,7 @@ fn served(
         bodies,
     };
     serving.spawn(absence::watch(pages.clone()));
+    serving.spawn(crate::notify::run(pages.clone()));
     let drivers = flags.drivers.clone();
     let listen = flags.listen.clone();
     let translator = Translator::new(drivers, listen, api.clone(), &pages, files);

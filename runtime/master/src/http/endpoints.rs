@@ -23,6 +23,7 @@ pub fn of_master(master: &MasterHttp) -> Routes {
         .merge(crate::security::router(master.clone()))
         .merge(crate::secrets::router(master.clone()))
         .merge(crate::backups::router(master.clone()))
+        .merge(crate::notify::router(master.clone()))
         .merge(ui::router(master.clone()))
         .map(|router| router.fallback(async || not_found()))
 }

@@ -21,7 +21,6 @@ mod tests;
 mod write;
 
 pub use error::refuse;
-pub use notify::{Receiver, ReceiverKind};
 pub use rights::{need, paths};
 pub use tepui_formats::chronos::read::Defaults;
 
@@ -39,6 +38,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::time::Wall;
 use tepui_formats::chronos::read;
+use tepui_http::notify::Receiver;
 use tepui_jobs::{Calendar, CatchUp, Jobs};
 use tepui_process::access::{Caller, Identity};
 use tepui_workload::DefaultUser;

@@ -2,11 +2,10 @@
 //! deleted. Notifications are not stored, so queued ones are lost when the process exits.
 
 use crate::instance::{Instance, Subscription, Update};
-use axum::http::{HeaderMap, HeaderValue, Method, header};
 use serde_json::{Value, json};
-use std::fmt;
 use std::sync::Arc;
-use tepui_http::{Http, Proxies, Request, Timeouts, Url};
+use tepui_http::notify::{self, Receiver};
+use tepui_http::{Http, Timeouts};
 use tepui_jobs::{Job, Jobs, Outcome, Output, Record, format_utc};
 
 /// The maximum number of notifications that may be queued for one receiver.
@@ -15,64 +14,20 @@ const QUEUED_MAX: usize = 16_384;
 /// A notification is dropped after this many failed attempts, so that it cannot block later ones.
 const ATTEMPTS_MAX: u32 = 3;
 
-/// The message format that a notification receiver expects.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ReceiverKind {
-    /// The receiver expects Chronos' format: a JSON object with the message and the job's fields.
-    Http,
-    /// A webhook of Slack or Mattermost, which receives each notification as `{"text": ..}`.
-    Chat,
-}
-
-/// A URL to which notifications are posted.
-#[derive(Clone)]
-pub struct Receiver {
-    kind: ReceiverKind,
-    url: Url,
-    headers: HeaderMap,
-}
-
-/// Hides the URL, because the URL of a webhook is a secret.
-impl fmt::Debug for Receiver {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Receiver").field(&self.kind).finish()
-    }
-}
-
-impl Receiver {
-    /// Creates a receiver of notifications at `url`. If the URL contains `user:password@`, that
-    /// login is sent in the `Authorization` header.
-    ///
-    /// # Errors
-    /// If `url` is not an HTTP or HTTPS URL.
-    pub(crate) fn new(kind: ReceiverKind, url: &str) -> Result<Receiver, String> {
-        let (url, login) = Url::with_login(url).map_err(|error| error.to_string())?;
-        let json = HeaderValue::from_static("application/json");
-        let mut headers = HeaderMap::from_iter([(header::CONTENT_TYPE, json)]);
-        headers.extend(login.map(|login| (header::AUTHORIZATION, login)));
-        Ok(Receiver { kind, url, headers })
-    }
-
-    async fn send(&self, http: &Http, note: &Note<'_>) {
-        let body = match self.kind {
-            ReceiverKind::Http => note.fields(),
-            ReceiverKind::Chat => json!({ "text": format!("{}\n{}", note.subject, note.message) }),
+async fn send(receiver: &Receiver, http: &Http, note: Note<'_>) {
+    let note = notify::Note {
+        fields: note.fields(),
+        subject: note.subject,
+        text: note.message,
+        is_urgent: false,
+    };
+    for failures in 1..=ATTEMPTS_MAX {
+        let Err(why) = receiver.send(http, &note).await else {
+            return;
         };
-        let request = Request {
-            method: Method::POST,
-            headers: self.headers.clone(),
-            body: body.to_string().into(),
-        };
-        for failures in 1..=ATTEMPTS_MAX {
-            let why = match http.send(&self.url, request.clone()).await {
-                Ok(answer) if answer.status.is_success() => return,
-                Ok(answer) => format!("the receiver returned {}", answer.status),
-                Err(failure) => failure.reason,
-            };
-            match failures {
-                ATTEMPTS_MAX => tracing::warn!("cannot send \"{}\": {why}", note.subject),
-                _ => tokio::time::sleep(http.timeouts().pause(failures, None)).await,
-            }
+        match failures {
+            ATTEMPTS_MAX => tracing::warn!("cannot send \"{}\": {why}", note.subject),
+            _ => tokio::time::sleep(http.timeouts().pause(failures, None)).await,
         }
     }
 }
@@ -84,14 +39,14 @@ pub fn start(instance: &Instance<Jobs>, receivers: &[Receiver]) {
     for receiver in receivers {
         let receiver = receiver.clone();
         let mut outputs = Outputs::new(instance);
-        let http = match tepui_http::connector(None) {
-            Ok(tls) => Http::new(tls, Timeouts::default(), Proxies::of_environment()),
+        let http = match notify::client(Timeouts::default()) {
+            Ok(http) => http,
             Err(error) => return tracing::error!("cannot send notifications: {error}"),
         };
         tepui_spawn::spawn(async move {
             loop {
                 if let Some(note) = Note::of(&*outputs.next().await) {
-                    receiver.send(&http, &note).await;
+                    send(&receiver, &http, note).await;
                 }
             }
         });

@@ -4,10 +4,11 @@ use super::CRON;
 use super::flags::InstanceFlags;
 use super::queue::QueueFlags;
 use super::unneeded::Unneeded;
-use crate::chronos::{Defaults, Receiver, ReceiverKind, Settings};
+use crate::chronos::{Defaults, Settings};
 use clap::Args;
 use std::process::ExitCode;
 use std::time::Duration;
+use tepui_http::notify::{Format, Receiver};
 use tepui_jobs::{Config, Jobs, Request};
 use tepui_process::cli::Failure;
 
@@ -80,9 +81,9 @@ impl Flags {
         };
         let http = self.http_notification_url.as_ref().map(with_login);
         let urls = [
-            ("http_notification_url", ReceiverKind::Http, &http),
-            ("slack_url", ReceiverKind::Chat, &self.slack_url),
-            ("mattermost_url", ReceiverKind::Chat, &self.mattermost_url),
+            ("http_notification_url", Format::Json, &http),
+            ("slack_url", Format::Chat, &self.slack_url),
+            ("mattermost_url", Format::Chat, &self.mattermost_url),
         ];
         let receivers = urls.into_iter().filter_map(|(flag, kind, url)| {
             let receiver = Receiver::new(kind, url.as_ref()?);

@@ -82,6 +82,22 @@ impl Change {
         if hosts.is_empty() {
             return None;
         }
+        // No tool can know that a program fails because an app that it needs is down already.
+        if let Some((_, needed)) = &cluster.site.dependency
+            && state.serving(&PathId::parse(needed).ok()?) == 0
+        {
+            return None;
+        }
+        if !cluster.site.balancers.is_empty() && rng.chance(1, 2) {
+            let change = Change {
+                action: Action::Lose(pick(rng, &hosts)),
+                force: false,
+            };
+            return Some((
+                change,
+                cluster.features.iter().map(ToString::to_string).collect(),
+            ));
+        }
         if matches!(cluster.batch, Batch::Jobs { .. }) && rng.chance(1, 2) {
             let change = Change {
                 action: Action::RunJob(draw_job(rng)),
@@ -166,6 +182,14 @@ impl Change {
         }
         words.extend(self.force.then(|| "--force".to_owned()));
         words
+    }
+
+    /// The id of the group whose apps the change replaces by others.
+    pub fn replaced_group(&self) -> Option<&str> {
+        match &self.action {
+            Action::Run(group) if group["apps"].is_array() => group["id"].as_str(),
+            _ => None,
+        }
     }
 
     /// The host that is drained or lost.

@@ -3,6 +3,7 @@
 
 use crate::apps::{Drawn, Kind, ROLE, SECRET, TEAM, pick};
 use crate::sharing::Batch;
+use crate::site::Site;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,6 +43,7 @@ pub struct Cluster {
     /// The CPUs of each of these tasks.
     pub other_cpus: f64,
     pub batch: Batch,
+    pub site: Site,
     /// The scenario steps that make up the simulated cluster's history.
     pub steps: Vec<Value>,
     /// The app whose health checks fail from the end of the history on, if there is one.
@@ -174,6 +176,7 @@ impl Cluster {
             other_tasks: 0,
             other_cpus: 0.5,
             batch: Batch::None,
+            site: Site::default(),
             steps: Vec::new(),
             failing: None,
             features: Vec::new(),

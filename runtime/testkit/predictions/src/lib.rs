@@ -10,6 +10,7 @@
 //! | `network` | puts some of the simulated clusters on the cluster network |
 //! | `named` | gives the apps of some clusters named volumes |
 //! | `steps` | gives the apps of some clusters steps and dependencies |
+//! | `site` | gives some clusters domains, load balancers, more masters and a dependency |
 //! | `sharing` | fills some clusters with batch work, which may be preemptible |
 //! | `operated` | generates histories and changes with the simulator's random operator |
 //! | `simulated`, `tools` | run a case in the simulator, and call the tools in this process |
@@ -27,6 +28,7 @@ mod report;
 mod results;
 mod sharing;
 mod simulated;
+mod site;
 mod state;
 mod steps;
 mod tools;
@@ -38,8 +40,10 @@ use change::{Action, Change};
 use cluster::Cluster;
 use operated::Operated;
 use results::Case;
+use site::Seen;
 use state::{State, Truth};
 use std::path::Path;
+use std::time::Duration;
 use tepui_core::rng::Rng;
 use tools::Prediction;
 
@@ -62,6 +66,11 @@ const NAMED_VOLUMES_EVERY: u64 = 7;
 
 /// One in this many seeds has steps, unless it uses the random operator.
 const STEPS_EVERY: u64 = 11;
+
+/// Four in 13 seeds have a site, unless they use the random operator. All real cases have one.
+const fn has_site(seed: u64) -> bool {
+    matches!(seed % 13, 8..=11)
+}
 
 const fn has_named_volumes(seed: u64) -> bool {
     seed % NAMED_VOLUMES_EVERY == 1
@@ -114,13 +123,17 @@ fn drawn_case(seed: u64, directory: &Path) -> Result<Option<Case>, String> {
     if has_sharing(seed) {
         cluster.add_sharing(&mut rng.fork("sharing"), true);
     }
+    if has_site(seed) {
+        cluster.add_site(&mut rng.fork("site"));
+    }
     // If the history alone breaks an invariant, this scenario repeats the failure.
     write(
         directory,
         "truth.yaml",
         &simulated::scenario(&cluster, None),
     )?;
-    let before = simulated::state(&cluster, None, seed)?;
+    let (before, seen) = simulated::state(&cluster, None, seed)?;
+    let before = before.ok_or("no master leads after the history")?;
     let Some((change, features)) = Change::draw(&mut rng, &cluster, &before) else {
         return Ok(None);
     };
@@ -130,7 +143,7 @@ fn drawn_case(seed: u64, directory: &Path) -> Result<Option<Case>, String> {
         &simulated::scenario(&cluster, Some(&change)),
     )?;
     let after = || simulated::state(&cluster, Some(&change), seed);
-    let case = simulated_case(seed, directory, &before, &change, &after)?;
+    let case = simulated_case(seed, directory, (&before, &seen), &change, &after)?;
     Ok(Some(Case { features, ..case }))
 }
 
@@ -141,8 +154,12 @@ fn operated_case(seed: u64, directory: &Path) -> Result<Option<Case>, String> {
     let Some((order, change)) = operated::draw_change(&mut rng, &before) else {
         return Ok(None);
     };
-    let after = || operated.state(Some(&order), seed);
-    let case = simulated_case(seed, directory, &before, &change, &after)?;
+    let seen = Seen {
+        has_leader: true,
+        ..Seen::default()
+    };
+    let after = || Ok((Some(operated.state(Some(&order), seed)?), seen.clone()));
+    let case = simulated_case(seed, directory, (&before, &seen), &change, &after)?;
     let features = vec!["a history of the random operator".to_owned()];
     Ok(Some(Case { features, ..case }))
 }
@@ -150,9 +167,9 @@ fn operated_case(seed: u64, directory: &Path) -> Result<Option<Case>, String> {
 fn simulated_case(
     seed: u64,
     directory: &Path,
-    before: &State,
+    (before, seen_before): (&State, &Seen),
     change: &Change,
-    after: &dyn Fn() -> Result<State, String>,
+    after: &dyn Fn() -> Result<(Option<State>, Seen), String>,
 ) -> Result<Case, String> {
     write(
         directory,
@@ -161,12 +178,23 @@ fn simulated_case(
     )?;
     write(directory, "before.txt", before)?;
     let mut has_preempted = false;
+    let mut risks = Vec::new();
     let truth = match before.accepts(change) {
         Ok(changed) => {
-            let after = after()?;
-            write(directory, "after.txt", &after)?;
-            has_preempted = after.preemptions > before.preemptions;
-            after.judge(before, change, &changed)
+            let (after, seen) = after()?;
+            if let Action::Lose(_) = change.action
+                && !seen_before.domains.is_empty()
+            {
+                let within = Duration::from_secs(simulated::WITHIN_S);
+                risks = seen.beside_risks(seen_before, &before.export, change, within);
+            }
+            let mut truth = Truth::NoLeader;
+            if let Some(after) = after {
+                write(directory, "after.txt", &after)?;
+                has_preempted = after.preemptions > before.preemptions;
+                truth = after.judge(before, change, &changed);
+            }
+            truth.or_failure(seen.failure(seen_before, change))
         }
         Err(refusal) => refusal,
     };
@@ -195,6 +223,7 @@ fn simulated_case(
         truth,
         has_preempted,
         answers,
+        risks,
     })
 }
 
@@ -209,7 +238,7 @@ mod tests {
         for seed in 1..=150 {
             results.add_simulated(seed, directory.path()).unwrap();
         }
-        assert_eq!(results.scores.len(), 3);
+        assert_eq!(results.scores.len(), 4);
         for (tool, score) in &results.scores {
             assert_eq!(score.false_fits, [""; 0], "{tool:?}");
             assert!(score.false_alarms.len() <= 2, "{tool:?}: {score:#?}");

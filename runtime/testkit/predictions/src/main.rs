@@ -38,6 +38,9 @@ struct Flags {
     /// Skips the seeds whose clusters have no batch work.
     #[arg(long)]
     sharing: bool,
+    /// How many cases run at once [default: one per core, or five on real processes].
+    #[arg(long)]
+    jobs: Option<std::num::NonZeroUsize>,
     /// Leaves the files of each seed in this directory.
     #[arg(long)]
     keep: Option<PathBuf>,
@@ -81,6 +84,7 @@ fn compare(flags: &Flags, setting: Setting, add: AddCase<'_>) -> io::Result<Exit
         Setting::Simulated => (cores, "simulated"),
         Setting::Real => (cores * REAL_CASES_PER_CORE, "real target/debug/tepui"),
     };
+    let threads = flags.jobs.map_or(threads, usize::from);
     let mut results = Results::default();
     let mut is_sound = true;
     let next = AtomicU64::new(flags.first);

@@ -22,7 +22,7 @@ impl Drawn {
         let app = &mut self.definition;
         app["networks"] = json!([{ "mode": "container" }]);
         app["allowFrom"] = json!(["/"]);
-        let domain = format!("{}.example", self.id[1..].replace('/', "-"));
+        let domain = crate::site::domain_of(&self.id);
         app["publish"] = json!([{ "domain": domain, "port": 80 }]);
         if self.kind != Kind::Pod {
             // Without a host port, the scheduler's checks need the task's own address.

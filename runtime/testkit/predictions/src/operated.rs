@@ -69,7 +69,8 @@ impl Operated {
             last: order.map(|order| (Duration::from_secs(export_s + 1), order.clone())),
         };
         let scenario = simulated::ending_at(scenario, Vec::new(), end_s);
-        let (mut state, _) = simulated::run(&scenario, &script.schedulers(), seed, services_of)?;
+        let (state, _) = simulated::run(&scenario, &script.schedulers(), seed, services_of)?;
+        let mut state = state.ok_or("the master does not lead")?;
         for view in state.services.apps(&PathId::root()) {
             let has_lasted = |task: &Task| {
                 let uptime = task.started_at.map(|start| state.now.wall.0 - start.0);

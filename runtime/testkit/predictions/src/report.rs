@@ -24,15 +24,18 @@ fn method(setting: Setting) -> String {
              a change are not measured, so it gets `--at-least 0`.\n\
              - `--dry-run` is the function that the master calls for it. It counts where it says \
              anything about room.\n\
-             - `plan what-if` is the command, for the changes that lose a host.\n"
+             - `plan what-if` is the command, for the changes that lose a host.\n\
+             - Simulated masters are nodes of their own. The case cuts their power together with \
+             an agent's, and writes that relation into the export. No backup is taken.\n"
         ),
         Setting::Real => format!(
-            "Each seed draws a cluster, its history and a change. A real master, agents and a \
-             scheduler run that history on loopback addresses. The commands predict from the \
-             live cluster, and then the change is carried out. The programs of the tasks record \
-             their own readiness. A change must be done within {} s.\n\n- `rehearse` makes {} \
-             runs.\n- `--dry-run` counts where it gives a verdict about capacity.\n- `plan \
-             what-if` is run for the changes that lose a host.\n",
+            "Each seed draws a cluster, its history and a change. Real masters, agents, load \
+             balancers and a scheduler run that history on loopback addresses. The commands \
+             predict from the live cluster, and then the change is carried out. The programs of \
+             the tasks record their own readiness, and each domain is requested through the load \
+             balancers. A change must be done within {} s.\n\n- `rehearse` makes {} runs.\n\
+             - `--dry-run` counts where it gives a verdict about capacity.\n- `plan what-if` is \
+             run for the changes that lose a host.\n",
             real::WITHIN.as_secs(),
             real::RUNS
         ),
@@ -67,8 +70,12 @@ impl Results {
         }
         let _ = write!(
             text,
-            "\n{}- The last two promise that instances get a place, not that enough serve \
-             meanwhile. They are not asked about a change that is refused.\n\
+            "\n{}- `--dry-run` and `plan what-if` promise that instances get a place, not that \
+             enough serve meanwhile. They are not asked about a change that is refused.\n\
+             - A change also goes wrong if, at its end, no master leads or a domain has stopped \
+             answering.\n\
+             - `risks` is its calculation for a lost host. Each statement about the leader or a \
+             domain counts once.\n\
              - No change starts a defective program of which no task has run yet: the tools say \
              that they assume a working one.\n\n\
              | the changes that went wrong had | changes |\n|---|---:|\n",

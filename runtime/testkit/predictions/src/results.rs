@@ -13,6 +13,8 @@ pub enum Tool {
     Preview,
     /// `tepui plan what-if`.
     WhatIf,
+    /// `tepui risks`. Each of its statements about the leader or a domain counts as a case.
+    Risks,
 }
 
 impl Tool {
@@ -23,6 +25,7 @@ impl Tool {
             Tool::Rehearse => "rehearse",
             Tool::Preview => "--dry-run",
             Tool::WhatIf => "plan what-if",
+            Tool::Risks => "risks",
         }
     }
 
@@ -31,7 +34,9 @@ impl Tool {
     pub(crate) fn is_kept(self, truth: &Truth) -> Option<bool> {
         match (self, truth) {
             (_, Truth::Well) => Some(true),
-            (Tool::Rehearse, _) | (_, Truth::NotDone(_)) => Some(false),
+            (Tool::Rehearse, _) | (_, Truth::NotDone(_) | Truth::NoLeader | Truth::Silent(_)) => {
+                Some(false)
+            }
             // The other tools predict that instances are placed, not that enough stay ready
             // meanwhile.
             (_, Truth::Outage(_) | Truth::Paused) => Some(true),
@@ -81,6 +86,8 @@ pub(crate) struct Case {
     /// Whether the master preempted a task after the change began.
     pub has_preempted: bool,
     pub answers: Vec<(Tool, Answer)>,
+    /// The statements of [`Tool::Risks`], each with its own outcome.
+    pub risks: Vec<(Truth, Answer)>,
 }
 
 impl Results {
@@ -109,8 +116,12 @@ impl Results {
             truth,
             has_preempted,
             answers,
+            risks,
         } = case;
-        for (tool, (prediction, answer)) in answers {
+        let answers = (answers.into_iter()).map(|(tool, answer)| (tool, truth.clone(), answer));
+        let risks = (risks.into_iter()).map(|(truth, answer)| (Tool::Risks, truth, answer));
+        for (tool, truth, (prediction, answer)) in answers.chain(risks) {
+            let has_preempted = has_preempted && tool != Tool::Risks;
             let Some(went_well) = tool.is_kept(&truth) else {
                 continue;
             };

@@ -6,13 +6,14 @@
 use crate::change::Change;
 use crate::cluster::Cluster;
 use crate::sharing::BATCH;
+use crate::site::{Seen, Site};
 use crate::state::State;
 use serde_json::{Value, json};
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tepui_core::master::leading::Leading;
-use tepui_export::{Everything, Source};
+use tepui_export::{Everything, Export, Source};
 use tepui_services::{PathId, Services};
 use tepui_sim::framework::Schedulers;
 use tepui_sim::machine::SimNode;
@@ -41,6 +42,7 @@ pub fn ending_at(mut scenario: Value, mut steps: Vec<Value>, end_s: u64) -> Valu
 /// Builds the simulator scenario for a randomly generated cluster. If `change` is given, it is
 /// added as a step.
 pub fn scenario(cluster: &Cluster, change: Option<&Change>) -> Value {
+    let site = &cluster.site;
     let mut steps = cluster.steps.clone();
     let mut end_s = EXPORT_AT_S;
     if let Some(change) = change {
@@ -49,12 +51,35 @@ pub fn scenario(cluster: &Cluster, change: Option<&Change>) -> Value {
         steps.push(step);
         end_s = CHANGE_AT_S + WITHIN_S;
     }
+    // A simulation can start from an export only with one master.
+    let further_masters = site.masters.len().saturating_sub(1);
+    if further_masters > 0 {
+        steps.insert(
+            0,
+            json!({ "at": "1s", "masters": { "add": further_masters } }),
+        );
+    }
+    // A simulated master is a node of its own, so it loses power together with its host's agent.
+    for step in &mut steps {
+        if let Some(index) = site
+            .masters
+            .iter()
+            .position(|host| step["power_cut"] == *host)
+        {
+            step["power_cut"] = json!([site.masters[index], format!("master-{}", index + 1)]);
+        }
+    }
     let agents = cluster.hosts.iter();
     let agents = Value::from_iter(agents.map(|host| json!({ "count": 1, "hostname": host })));
-    let behave = json!({ "*": { "healthy_after": ["1s", "4s"], "stops_after": ["0s", "1s"] } });
+    let mut behave = json!({ "*": { "healthy_after": ["1s", "4s"], "stops_after": ["0s", "1s"] } });
+    if let Some((app, needed)) = &site.dependency {
+        behave[app] = behave["*"].clone();
+        behave[app]["needs"] = needed.as_str().into();
+    }
     let apps = json!({ "apps": {
         "name": format!("{}marathon", tepui_export::APPS_PREFIX),
         "schedulers": 1, "definitions": cluster.first, "behave": behave,
+        "balancers": site.balancers,
     }});
     let mut workload = vec![apps];
     if cluster.other_tasks > 0 {
@@ -65,7 +90,8 @@ pub fn scenario(cluster: &Cluster, change: Option<&Change>) -> Value {
     }
     workload.extend(cluster.batch.workload());
     let copy = tepui_export::file::write(&cluster.empty);
-    let cluster = json!({ "masters": 1, "agents": agents, "copy": copy });
+    let cluster =
+        json!({ "masters": 1, "spare_masters": further_masters, "agents": agents, "copy": copy });
     ending_at(
         json!({ "cluster": cluster, "workload": workload }),
         steps,
@@ -73,7 +99,8 @@ pub fn scenario(cluster: &Cluster, change: Option<&Change>) -> Value {
     )
 }
 
-/// Runs a scenario. The returned state does not include counts of ready instances yet.
+/// Runs a scenario. The returned state does not include counts of ready instances yet. There is
+/// none if no master leads.
 ///
 /// # Errors
 /// If the run violates an invariant.
@@ -82,7 +109,7 @@ pub(crate) fn run(
     schedulers: &Schedulers,
     seed: u64,
     services_of: fn(&dyn Any) -> Option<&Services>,
-) -> Result<(State, Outcome), String> {
+) -> Result<(Option<State>, Outcome), String> {
     let plan = tepui_sim::scenario::parse("case", &scenario.to_string())
         .and_then(|scenario| Plan::new("case", scenario, schedulers))
         .map_err(|bad| bad.to_string())?;
@@ -91,16 +118,21 @@ pub(crate) fn run(
     if ![Verdict::Passed, Verdict::Expectation, Verdict::Liveness].contains(&outcome.verdict) {
         return Err(format!("{:?}", outcome.violations.first()));
     }
+    let mut masters = world
+        .masters()
+        .iter()
+        .filter_map(|node| match &world.node(*node).machine {
+            Some(SimNode::Master(master)) => Some((master, Source::of(master)?)),
+            _ => None,
+        });
+    let Some((master, source)) = masters.next() else {
+        return Ok((None, outcome));
+    };
     let leader = world.groups[0].leader(&world);
     let (node, instance) = leader.ok_or("the scheduler has no leader")?;
     let services = instance.any_logic().and_then(services_of);
     let now = world.node(node).clock.read(world.now);
-    let Some(SimNode::Master(master)) = &world.node(world.masters()[0]).machine else {
-        unreachable!("the master never fails");
-    };
-    let export = Source::of(master)
-        .expect("it leads")
-        .export(now.wall, &Everything);
+    let export = source.export(now.wall, &Everything);
     let state = State {
         export: export.map_err(|why| why.to_string())?,
         services: services.ok_or("the scheduler does not lead")?.clone(),
@@ -109,11 +141,11 @@ pub(crate) fn run(
         fewest: None,
         preemptions: master.leading().map_or(0, Leading::preemptions),
     };
-    Ok((state, outcome))
+    Ok((Some(state), outcome))
 }
 
 /// Simulates the history of a randomly generated cluster, followed by `change` if one is given, and
-/// returns the resulting state.
+/// returns the resulting state, if a master leads, and what clients see.
 ///
 /// # Errors
 /// If the run breaks an invariant.
@@ -121,10 +153,21 @@ pub(crate) fn state(
     cluster: &Cluster,
     change: Option<&Change>,
     seed: u64,
-) -> Result<State, String> {
+) -> Result<(Option<State>, Seen), String> {
     let scenario = scenario(cluster, change);
     let schedulers = tepui_definitions::schedulers();
-    let (mut state, outcome) = run(&scenario, &schedulers, seed, <dyn Any>::downcast_ref)?;
+    let (state, outcome) = run(&scenario, &schedulers, seed, <dyn Any>::downcast_ref)?;
+    let domains = outcome.answering_domains().into_iter();
+    let seen = Seen {
+        has_leader: state.is_some(),
+        domains: domains
+            .map(|(name, answers)| (name.into(), answers))
+            .collect(),
+    };
+    let Some(mut state) = state else {
+        return Ok((None, seen));
+    };
+    place_masters(&mut state.export, &cluster.site);
     // A simulated scheduler gets its secrets from the scenario, and not from the master.
     state.export.secrets = cluster.empty.secrets.clone();
     let since = SimTime::ZERO + Duration::from_secs(CHANGE_AT_S);
@@ -138,5 +181,33 @@ pub(crate) fn state(
         }
     }
     state.fewest = Some(fewest);
-    Ok(state)
+    Ok((Some(state), seen))
+}
+
+/// Tells the export which agents share a host with a master. A real master knows that from the
+/// hosts' certificates or addresses, which simulated nodes never share.
+fn place_masters(export: &mut Export, site: &Site) {
+    // Simulated load balancers always run, but do not register.
+    let answering = Vec::from_iter(
+        export
+            .agents
+            .keys()
+            .filter(|id| export.answers(id))
+            .cloned(),
+    );
+    for balancer in export
+        .topology
+        .iter_mut()
+        .flat_map(|all| &mut all.balancers)
+    {
+        balancer.answers = balancer.agents.iter().any(|id| answering.contains(id));
+    }
+    let masters = export.topology.iter_mut().flat_map(|all| &mut all.masters);
+    for (master, host) in masters.zip(&site.masters) {
+        let agents = export
+            .agents
+            .iter()
+            .filter(|(_, one)| one.info.hostname == *host);
+        master.agents = agents.map(|(id, _)| id.clone()).collect();
+    }
 }

@@ -26,6 +26,20 @@ pub enum Truth {
     Paused,
     /// The change finished, but too few instances of this app were ready in the meantime.
     Outage(String),
+    /// No master leads at the end.
+    NoLeader,
+    /// This domain answered before the change, and does not at the end.
+    Silent(String),
+}
+
+impl Truth {
+    /// The worse of this outcome for the apps, and a failure of the site.
+    pub fn or_failure(self, of_site: Option<Truth>) -> Truth {
+        match self {
+            Truth::Well | Truth::Paused | Truth::Outage(_) => of_site.unwrap_or(self),
+            _ => self,
+        }
+    }
 }
 
 /// A simulated or real cluster at one moment.
@@ -93,7 +107,7 @@ impl fmt::Display for State {
 }
 
 impl State {
-    fn serving(&self, id: &PathId) -> u64 {
+    pub fn serving(&self, id: &PathId) -> u64 {
         self.serving.get(id).copied().unwrap_or(0)
     }
 

@@ -1,9 +1,12 @@
 //! The web UI, its JSON API and the everyday commands, on real masters and agents.
 
 mod advice;
+mod alerts;
 mod finding;
 mod lost_hosts;
+mod notify;
 mod operations;
+mod risks;
 mod sharing;
 mod trouble;
 mod watching;

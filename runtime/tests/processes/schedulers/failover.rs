@@ -185,3 +185,18 @@ fn ten_thousand_posts_at_once_are_all_answered() {
     assert_eq!(names(&instances[leader].api).len(), count - count / 100);
     instances[leader].api.get("/debug/invariants").expect(200);
 }
+
+#[test]
+fn a_huge_preview_does_not_cost_the_leadership() {
+    let site = Cluster::start(1, 0);
+    let instances = [site.service(&[]), site.service(&[])];
+    let leader = leader_of(&instances);
+    let app = |number| json!({ "id": format!("a{number}"), "cmd": "true", "portDefinitions": [] });
+    let group = json!({ "id": "/huge", "apps": Value::from_iter((0..100_000).map(app)) });
+    let api = &instances[leader].api;
+    // On a busy host, the request may time out before the scheduler is done.
+    let status = api.put("/v2/groups/huge?dryRun=true", &group).status;
+    assert!(matches!(status, 200 | 503), "{status}");
+    api.until("/v2/apps", "the scheduler answers again", |_| true);
+    assert_eq!(leader_of(&instances), leader);
+}

@@ -107,7 +107,7 @@ pub(crate) fn choose_scheduler(
     Ok(())
 }
 
-fn machine(id: &AgentId, agent: &Agent) -> Machine {
+fn machine(export: &Export, id: &AgentId, agent: &Agent) -> Machine {
     let described = tepui_workload::Agent::of_info(id, &agent.info);
     let mut attributes: BTreeMap<String, String> = described.attributes.into_iter().rev().collect();
     if let Some(domain) = described.domain {
@@ -117,6 +117,7 @@ fn machine(id: &AgentId, agent: &Agent) -> Machine {
     Machine {
         name: id.to_string(),
         hostname: described.hostname,
+        alias: export.host_name(id).into(),
         attributes,
         ..Machine::default()
     }
@@ -130,7 +131,7 @@ impl Cluster {
             .iter()
             .filter(|(_, one)| !matches!(one.state, AgentState::Unreachable(_)));
         let (agent_ids, machines): (Vec<_>, Vec<_>) =
-            (present.map(|(id, agent)| (id.clone(), machine(id, agent)))).unzip();
+            (present.map(|(id, agent)| (id.clone(), machine(&export, id, agent)))).unzip();
         if !(1..=AGENTS_MAX).contains(&machines.len()) {
             let agents = machines.len();
             return Err(format!(
@@ -281,6 +282,16 @@ impl Cluster {
     pub fn role_of<'a>(&'a self, app: &'a App) -> Option<&'a Role> {
         let apps = self.framework_of_apps()?.apps()?;
         Some(app.group_role().unwrap_or(&apps.config.role))
+    }
+
+    /// The id of the app that publishes an address.
+    pub fn publisher(&self, address: &str) -> Option<String> {
+        let mut apps = self.apps.iter();
+        let found = apps.find(|(_, service)| {
+            let mut published = service.app().routing.published.iter();
+            published.any(|one| one.address() == address)
+        });
+        found.map(|(id, _)| id.clone())
     }
 
     /// How many instances of an app are ready now.

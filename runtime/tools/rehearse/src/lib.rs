@@ -8,6 +8,7 @@
 //! | `flags`, `file`, `change` | the requested change |
 //! | `scenario` | one run as a scenario, which is all that the simulator receives |
 //! | `preemption` | the tasks that the simulated master may stop, and those that it has stopped |
+//! | `site` | the consequences for domains, the leader, data and jobs |
 //! | `uncertainties`, `rivals` | what a rehearsal cannot determine |
 //! | `runs`, `rehearsal` | runs seeds, and finds the smallest run that fails |
 //! | `remedies`, `words` | what would help; the output text |
@@ -24,6 +25,7 @@ mod remedies;
 mod rivals;
 mod runs;
 mod scenario;
+mod site;
 #[cfg(test)]
 mod tests;
 mod uncertainties;
@@ -154,6 +156,7 @@ pub fn rehearse(
     let cores = || std::thread::available_parallelism().map_or(1, usize::from);
     let runner = Runner {
         cluster: &cluster,
+        site: &site::Site::of(&cluster, &change),
         threads: flags.outputs.jobs.map_or_else(cores, usize::from),
         interrupted: &interrupted,
     };
@@ -192,6 +195,7 @@ fn conclude(
     }
     let remedies = match shown.wrong {
         None | Some(RunFailure::Broken(_) | RunFailure::Refused(_)) => Vec::new(),
+        Some(_) if rehearsal.hidden_victims.is_some() => Vec::new(),
         Some(_) => remedies::find(runner, change, &rehearsal.failed()),
     };
     let assumed = words::assumed(runner.cluster, change, shown);
@@ -225,7 +229,10 @@ fn conclude(
         write(outputs.html.as_deref(), &|| story.html(&Default::default()))?;
         write(outputs.svg.as_deref(), &|| story.svg())?;
     }
-    let has_run = !matches!(shown.wrong, None | Some(RunFailure::Refused(_)));
+    let has_run = !matches!(
+        shown.wrong,
+        None | Some(RunFailure::Refused(_) | RunFailure::Site(_))
+    );
     if has_run || repeat.is_some() {
         line("");
         line(&match &repeat {
@@ -237,6 +244,10 @@ fn conclude(
     if outputs.json {
         let mut all = as_json(rehearsal);
         all["verdict"] = verdict.into();
+        let impact = runner.site.impact(change, shown.seed);
+        let stops = impact.stops.iter().map(tepui_api::reserve::StopRow::from);
+        all["run"]["stops"] = json!(Vec::from_iter(stops));
+        all["run"]["has_leader"] = impact.has_leader().into();
         (all["would_help"], all["assumed"]) = (remedies.into(), assumed.into());
         say(&all.to_string());
     }
@@ -249,6 +260,8 @@ fn verdict(rehearsal: &Rehearsal, runs: u64) -> (&'static str, u8) {
     let shown = rehearsal.shown();
     match shown.wrong {
         Some(RunFailure::Broken(_)) => ("simulation_failed", runs::BROKEN),
+        Some(_) if rehearsal.hidden_victims.is_some() => ("cannot_tell", CANNOT_TELL),
+        Some(RunFailure::Site(_)) => ("site_fails", code::FAILED),
         Some(RunFailure::NotDone(_)) => ("not_done", code::FAILED),
         Some(RunFailure::Failed(_)) => ("deployment_failed", code::FAILED),
         Some(RunFailure::TooFew(_)) => ("too_few_serve", code::FAILED),

@@ -64,7 +64,7 @@ fn preempts_freely(export: &Export, cluster: &Cluster, change: &Change) -> bool 
         needs.claimed_amounts().is_some()
     };
     apps.all(|app| is_unmarked(cluster.role_of(app)) && can_claim(app))
-        && (change.orders.job.is_none() || is_unmarked(cluster.jobs_role()))
+        && (change.orders.jobs.is_empty() || is_unmarked(cluster.jobs_role()))
 }
 
 /// Removes the claims whose held capacity the master would give to the change.
@@ -227,7 +227,7 @@ pub fn assumed(cluster: &Cluster, change: &Change) -> Vec<String> {
     if change.removes_hosts() && tasks.any(|task| task.group.is_some()) {
         all.push("If a gang loses a host, its other tasks keep their resources.".to_owned());
     }
-    if change.orders.job.as_ref().is_some_and(|job| job.revocable) {
+    if change.orders.jobs.iter().any(|job| job.revocable) {
         all.push("Agents lend no revocable resources to the job.".to_owned());
     }
     let of_apps = cluster.framework_of_apps().map(|one| &one.info.id);

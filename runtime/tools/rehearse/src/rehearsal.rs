@@ -6,8 +6,7 @@
 use crate::change::Change;
 use crate::remedies::SEEDS_MAX;
 use crate::runs::{RunFailure, RunResult, Runner};
-use crate::uncertainties;
-use crate::words;
+use crate::{rivals, site, uncertainties, words};
 use std::cmp::Reverse;
 use std::time::{Duration, Instant};
 use tepui_capacity::Preempted;
@@ -27,6 +26,9 @@ const BATCH: u64 = 32;
 /// bar instead.
 const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 
+/// At most this many consequences of a loss are listed. `tepui risks` has all.
+const FINDINGS_MAX: usize = 10;
+
 /// The results of rehearsing a change.
 pub struct Rehearsal {
     /// The smallest part of the rehearsed change that still fails. If no failing part was found,
@@ -42,6 +44,8 @@ pub struct Rehearsal {
     pub notes: Vec<String>,
     /// Why the verdict cannot be "Fits", even if all runs pass.
     pub uncertainties: Vec<String>,
+    /// Set if the failed runs prove nothing, because hidden tasks may be preempted.
+    pub hidden_victims: Option<String>,
     /// A sentence about the apps that the change removes.
     removal: Option<String>,
 }
@@ -95,13 +99,46 @@ impl Rehearsal {
             all = all.with_more(runner, runs)?;
         }
         all.reduce(runner)?;
+        all.add_consequences(runner);
         Ok(Some(all))
+    }
+
+    /// Adds what the runs themselves do not show.
+    fn add_consequences(&mut self, runner: &Runner<'_>) {
+        let (cluster, change) = (runner.cluster, &self.change);
+        let findings = runner.site.impact(change, self.shown().seed).findings();
+        let findings = findings.into_iter().filter(|one| !one.is_fatal());
+        let mut notes = Vec::from_iter(findings.take(FINDINGS_MAX).map(|one| one.text));
+        if !change.losses.is_empty() && cluster.export.topology.is_none() {
+            let text = "The snapshot does not say where masters, load balancers and backups are, \
+                        so their loss was not checked: save a new one.";
+            notes.push(text.into());
+        }
+        notes.extend(site::failing_runs(cluster, change));
+        if self.wrong == 0 {
+            notes.extend(site::crowded_out_jobs(cluster, change));
+            // In the runs, every program stops as quickly as --stops-after says.
+            let slow = Preempted::outlasting(self.preempted(), change.orders.after.values());
+            self.uncertainties.extend(slow.map(|why| why.to_string()));
+        }
+        self.notes.extend(notes);
     }
 
     fn of(runner: &Runner<'_>, change: Change, runs: Vec<RunResult>) -> Rehearsal {
         let wrong = runs.iter().filter(|run| run.wrong.is_some()).count();
         let notes = Vec::from_iter((wrong > 0).then(|| words::how_often(&change, &runs)));
+        let lacks_capacity = |run: &RunResult| {
+            matches!(
+                run.wrong,
+                Some(RunFailure::NotDone(_) | RunFailure::Failed(_))
+            )
+        };
+        let mut failed = runs.iter().filter(|run| run.wrong.is_some());
+        let is_stuck = wrong > 0 && failed.clone().all(lacks_capacity);
+        let stuck = failed.next().filter(|_| is_stuck);
         Rehearsal {
+            hidden_victims: stuck
+                .and_then(|run| rivals::hidden_victims(runner.cluster, &change, run.seed)),
             count: runs.len(),
             uncertainties: uncertainties::find(runner.cluster, &change, runs.len()),
             removal: words::removal(runner.cluster, &change),
@@ -178,8 +215,9 @@ impl Rehearsal {
         let mut all: Vec<&RunResult> = self.runs.iter().filter(|run| run.wrong.is_some()).collect();
         all.sort_by_key(|run| match run.wrong {
             Some(RunFailure::Broken(_)) => (0, run.events),
-            Some(RunFailure::NotDone(_) | RunFailure::Failed(_)) => (1, run.events),
-            _ => (2, run.events),
+            Some(RunFailure::Site(_)) => (1, run.events),
+            Some(RunFailure::NotDone(_) | RunFailure::Failed(_)) => (2, run.events),
+            _ => (3, run.events),
         });
         all
     }
@@ -217,6 +255,9 @@ impl Rehearsal {
     }
 
     pub fn answer(&self) -> String {
+        if let Some(why) = &self.hidden_victims {
+            return format!("Cannot tell. {why}");
+        }
         let run = self.shown();
         let preempted = self.preempted();
         let tasks = (!preempted.is_empty()).then(|| Preempted::in_words(preempted));

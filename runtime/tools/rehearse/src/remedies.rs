@@ -7,6 +7,7 @@ use crate::words::{some, time};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tepui_api::text::counted;
+use tepui_capacity::impact::Finding;
 use tepui_core::placement::Dimension;
 use tepui_core::resources::Role;
 use tepui_plan::cluster::amount_in_words;
@@ -22,6 +23,16 @@ const ADDED: [usize; 9] = [1, 2, 3, 4, 6, 8, 16, 32, 64];
 /// user. `failed` lists the failed runs, starting with the one that is shown to the user.
 pub fn find(runner: &Runner<'_>, change: &Change, failed: &[&RunResult]) -> Vec<String> {
     let run = failed[0];
+    let findings = runner.site.impact(change, run.seed).findings();
+    if let Some(RunFailure::Site(_)) = run.wrong {
+        let fatal = findings.into_iter().filter(Finding::is_fatal);
+        return fatal.map(|finding| finding.remedy).collect();
+    }
+    if let Some(advice) =
+        paused(change).filter(|_| matches!(run.wrong, Some(RunFailure::NotDone(_))))
+    {
+        return vec![advice];
+    }
     let failed = &failed[..failed.len().min(SEEDS_MAX)];
     let helps = |other: &Change| {
         failed.iter().all(|run| {
@@ -59,6 +70,14 @@ pub fn find(runner: &Runner<'_>, change: &Change, failed: &[&RunResult]) -> Vec<
     let mut found: Vec<String> = texts.chain(agents.flatten()).map(tried).collect();
     found.extend(spread(runner, change, run));
     found
+}
+
+/// Advice for a change of an app whose rolling update is paused, and stays so.
+fn paused(change: &Change) -> Option<String> {
+    let id = change.orders.paused.first()?;
+    Some(format!(
+        "Run `tepui resume {id}`: its rolling update is paused."
+    ))
 }
 
 /// The apps that do not have all their instances at the end of a run.
@@ -189,7 +208,7 @@ fn without_limits(runner: &Runner<'_>, change: &Change, run: &RunResult) -> Vec<
         .filter_map(|id| Some(cluster.apps.get(id)?.app()));
     let apps = current.chain(change.orders.after.values());
     let roles = apps.filter_map(|app| cluster.role_of(app));
-    let of_job = if change.orders.job.is_some() {
+    let of_job = if !change.orders.jobs.is_empty() {
         cluster.jobs_role()
     } else {
         None
@@ -305,14 +324,26 @@ fn spread(runner: &Runner<'_>, change: &Change, run: &RunResult) -> Option<Strin
                 "Move the data of {id} first, with `tepui volumes move`: it cannot leave alone."
             )
         }
-        _ if service.app().is_bound_to_host() => {
-            format!(
-                "Back up the data of {id} with `tepui volumes save`: it exists only on that \
-                     host."
-            )
-        }
+        _ if service.app().is_bound_to_host() => of_data(runner, change, run, service.app()),
         1 => format!("Run a second instance of {id} on another host first: its only one is there."),
         all => format!("Run an instance of {id} elsewhere first: all {all} are there."),
     };
     Some(advice)
+}
+
+/// Advice for an app whose volumes are on the lost hosts.
+fn of_data(runner: &Runner<'_>, change: &Change, run: &RunResult, app: &App) -> String {
+    let mounted = app.mounted_volumes();
+    let mut data = runner.site.impact(change, run.seed).data.iter();
+    let own = data.find(|one| one.owner == app.id || mounted.contains(&one.owner));
+    match own.filter(|one| one.backup.is_some()) {
+        Some(data) => format!(
+            "After such a loss, `tepui volumes restore {}` starts it from its newest backup.",
+            data.owner.shown()
+        ),
+        None => format!(
+            "Back up the data of {} with `tepui volumes save`: it exists only on that host.",
+            app.id
+        ),
+    }
 }

@@ -5,8 +5,9 @@ use crate::change::Change;
 use crate::cluster::{Cluster, Service};
 use tepui_capacity::{Capacity, Name, Outage, Uncertainty, Verdict};
 use tepui_core::ids::AgentId;
+use tepui_export::Gap;
 use tepui_services::placement::Reliability;
-use tepui_services::{App, AppChange, Change as Request, Mode, PathId, Services};
+use tepui_services::{App, Services};
 
 /// Returns a sentence for the user if competing work makes the verdict uncertain. `seeds` has one
 /// seed for each different loss.
@@ -86,13 +87,25 @@ pub fn uncertainty(cluster: &Cluster, change: &Change, seeds: &[u64]) -> Option<
     rival.or(race).or(held).or(moved)
 }
 
+/// Returns a sentence if the change may fit by stopping tasks that the user may not see, and that
+/// the runs therefore never stop.
+pub fn hidden_victims(cluster: &Cluster, change: &Change, seed: u64) -> Option<String> {
+    let gap = Gap::HiddenPreemptible;
+    cluster.export.gaps.get(&gap)?;
+    let verdicts = verdicts(cluster, change, &[seed])?;
+    let depends_on_them = Verdict::CannotTell(Uncertainty::Gap(gap.clone()));
+    let is_hopeless = |verdict: &Verdict| matches!(verdict, Verdict::DoesNotFit(_));
+    let is_open = verdicts.contains(&depends_on_them) && !verdicts.iter().any(is_hopeless);
+    is_open.then(|| format!("{gap} The change fits only if some of it is stopped."))
+}
+
 /// An app for which the master holds capacity that the change could take. In the runs, that
 /// capacity is free until the app claims it again, and the master may then choose other agents.
 fn app_with_hold<'a>(cluster: &'a Cluster, change: &Change) -> Option<&'a str> {
     let scheduler = &cluster.framework_of_apps()?.info.id;
     let has_rival = |id: &String| {
         change.removes_hosts()
-            || change.orders.job.is_some()
+            || !change.orders.jobs.is_empty()
             || change.orders.after.keys().any(|changed| changed != id)
     };
     let claim = cluster.export.claims.iter().find(|claim| {
@@ -126,28 +139,19 @@ fn other_framework<'a>(cluster: &'a Cluster, change: &Change, seeds: &[u64]) -> 
 fn verdicts(cluster: &Cluster, change: &Change, seeds: &[u64]) -> Option<Vec<Verdict>> {
     let scheduler = cluster.framework_of_apps()?.info.id.as_ref()?;
     let mut capacity = Capacity::of(&cluster.export).ok()?;
-    let mut requests = change.orders.definitions.clone();
-    for id in &change.orders.restart {
-        requests.push(Request::Restart(PathId::parse(id).ok()?));
-    }
-    for (id, count) in &change.orders.scale {
-        let apps = vec![(PathId::parse(id).ok()?, AppChange::Scale(*count))];
-        let mode = Mode::Update;
-        requests.push(Request::Apps { apps, mode });
-    }
     let mut verdicts = Vec::new();
-    for request in &requests {
+    for request in &change.orders.requests()? {
         verdicts.extend(
             capacity
                 .predict(scheduler, request, true)
                 .map(|one| one.verdict),
         );
     }
-    if let Some(job) = &change.orders.job
-        && let Some(framework) = cluster.framework_of_jobs()
+    if let Some(framework) = cluster.framework_of_jobs()
         && let Some(id) = &framework.info.id
     {
-        verdicts.extend(capacity.run(id, job));
+        let jobs = change.orders.jobs.iter();
+        verdicts.extend(jobs.filter_map(|job| capacity.run(id, job).ok()));
     }
     for seed in seeds.iter().filter(|_| change.removes_hosts()) {
         let lost = change.lost(*seed);

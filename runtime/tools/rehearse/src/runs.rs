@@ -3,6 +3,7 @@
 use crate::change::Change;
 use crate::cluster::Cluster;
 use crate::scenario::Stage;
+use crate::site::Site;
 use crate::words;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -45,6 +46,8 @@ pub enum RunFailure {
     NotDone(String),
     /// The deployment missed its deadline. Contains how it ended, and why.
     Failed(String),
+    /// The lost hosts have the quorum of masters, or the last load balancer. Contains sentences.
+    Site(String),
     /// The change could not start. Contains the reason.
     Refused(String),
     /// The simulator found an error in itself or in the core, or could not build the cluster.
@@ -72,6 +75,7 @@ pub struct RunResult {
 /// Rehearses changes by running simulations of one cluster.
 pub struct Runner<'a> {
     pub cluster: &'a Cluster,
+    pub site: &'a Site,
     pub threads: usize,
     pub interrupted: &'a AtomicBool,
 }
@@ -205,6 +209,9 @@ impl Runner<'_> {
                 }
             }
         }
+        if !matches!(wrong, Some(RunFailure::Broken(_))) {
+            wrong = (self.site.failure(change, seed).map(RunFailure::Site)).or(wrong);
+        }
         RunResult {
             seed,
             returned: returned.map(|one| one.why.clone()),
@@ -254,8 +261,8 @@ fn measured(mut serving: Serving, gauge: &Gauge, [begin, end]: [SimTime; 2]) -> 
     serving
 }
 
-/// Describes how a run failed, or returns `None` if it passed. A run counts as failed if and only
-/// if its scenario fails, so that `tepui sim run` gives the same verdict.
+/// Describes how a run's scenario failed, or returns `None` if it passed. `tepui sim run` gives the
+/// same verdict.
 fn wrong(
     outcome: &Outcome,
     world: &World,

@@ -49,10 +49,10 @@ pub fn simulated<'a>(cluster: &'a Cluster, change: &Change, seed: u64) -> BTreeS
     apps.map(|(id, _)| id.as_str()).collect()
 }
 
-/// The jobs that the scenario runs once: the changed job, and the jobs that can run only on
+/// The jobs that the scenario runs once: the changed jobs, and the jobs that can run only on
 /// machines which are drained or lost.
 pub fn jobs<'a>(cluster: &'a Cluster, change: &'a Change, seed: u64) -> Vec<&'a Job> {
-    let new = change.orders.job.as_ref();
+    let new = &change.orders.jobs;
     let homeless = cluster
         .jobs
         .iter()
@@ -60,10 +60,10 @@ pub fn jobs<'a>(cluster: &'a Cluster, change: &'a Change, seed: u64) -> Vec<&'a 
             let mut machines = places.machines.iter();
             !places.machines.is_empty()
                 && machines.all(|machine| change.removes(*machine, seed))
-                && new.is_none_or(|new| new.name != places.job.name)
+                && new.iter().all(|new| new.name != places.job.name)
         })
         .map(|places| &places.job);
-    new.into_iter().chain(homeless).collect()
+    new.iter().chain(homeless).collect()
 }
 
 /// Returns the copy of the cluster from which the simulation with this `seed` starts.
@@ -297,7 +297,7 @@ impl Stage<'_> {
             job.epsilon = change.within + Duration::from_secs(60);
             let mut definition = tepui_formats::write_job(&job);
             // A job without a trigger runs once, when it is posted.
-            for key in ["schedule", "scheduleTimeZone", "parents"] {
+            for key in ["schedule", "scheduleTimeZone", "parents", "manual"] {
                 definition.as_object_mut().map(|all| all.remove(key));
             }
             definition

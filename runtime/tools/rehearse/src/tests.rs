@@ -4,6 +4,7 @@ mod named;
 mod network;
 mod preemption;
 mod scenario;
+mod site;
 mod troubled;
 mod uncertainties;
 
@@ -307,11 +308,14 @@ fn the_only_instance_of_an_app_survives_a_drain_that_starts_first() {
 fn a_job_must_find_room_for_one_run() {
     let directory = Directory::with(|_| {});
     for (cpus, code, answer) in [(1, 0, "Fits."), (2, 1, "Add 1 agent")] {
-        directory.write(
-            "job.json",
-            &json!({ "name": "report", "command": "x", "cpus": cpus }),
-        );
-        directory.expect("@job.json --within 5min", code, &[answer]);
+        let job = json!({ "name": "report", "command": "x", "cpus": cpus });
+        let manual = json!({ "name": "report", "command": "x", "cpus": cpus, "manual": true });
+        let parent = json!({ "name": "first", "command": "x", "cpus": 0.1, "manual": true });
+        let child = json!({ "name": "report", "command": "x", "cpus": cpus, "parents": ["first"] });
+        for file in [job, manual, json!([parent, child])] {
+            directory.write("job.json", &file);
+            directory.expect("@job.json --within 5min", code, &[answer]);
+        }
     }
 }
 

@@ -42,7 +42,7 @@ pub fn find(cluster: &Cluster, change: &Change, runs: usize) -> Vec<String> {
     let apps = concerned.iter().map(|one| one.app()).chain(after());
     let mut roles: BTreeSet<&Role> = apps.filter_map(|app| cluster.role_of(app)).collect();
     let mut frameworks = Vec::from_iter(cluster.framework_of_apps().filter(|_| !roles.is_empty()));
-    if change.orders.job.is_some() {
+    if !change.orders.jobs.is_empty() {
         roles.extend(cluster.jobs_role());
         frameworks.extend(cluster.framework_of_jobs());
     }
@@ -134,7 +134,7 @@ fn operation(
         ids.insert(app.id.clone());
         ids.extend(app.mounted_volumes());
     }
-    let of_job = change.orders.job.iter().flat_map(Job::mounts);
+    let of_job = change.orders.jobs.iter().flat_map(Job::mounts);
     ids.extend(of_job.filter_map(|mount| PathId::of_volume_name(&mount.volume)));
     let held = ids.intersection(&running.held).next().map(PathId::shown);
     let busy = (0..cluster.machines.len()).find(|machine| {
@@ -150,7 +150,7 @@ fn operation(
 /// Returns an uncertainty if the change has both a job and a rolling update of an app. `tepui run`
 /// posts the job after the apps are deployed, but a rehearsal could place it during the update.
 fn job_after_upgrade(cluster: &Cluster, change: &Change) -> Option<String> {
-    change.orders.job.as_ref()?;
+    change.orders.jobs.first()?;
     let mut versions = change.orders.new_versions.iter();
     let id = versions.find(|id| cluster.serving(id) > 0)?;
     Some(format!(
@@ -255,11 +255,10 @@ fn cluster_network(
         scheduler: String::new(),
     };
     let orders = &change.orders;
-    if let Some(job) = &orders.job
-        && job.network_group.is_some()
-        && let Some(found) = networks.of_run(&cluster.export, &named(job.name.as_str()), job)
-    {
-        return Some(found.to_string());
+    for job in orders.jobs.iter().filter(|job| job.network_group.is_some()) {
+        if let Some(found) = networks.of_run(&cluster.export, &named(job.name.as_str()), job) {
+            return Some(found.to_string());
+        }
     }
     let mut starting: Vec<(&App, usize)> = Vec::new();
     for (id, app) in &orders.after {
@@ -347,7 +346,11 @@ fn unlisted_secrets(cluster: &Cluster, change: &Change) -> Option<String> {
         return None;
     }
     let of_apps = change.orders.after.values().flat_map(App::secret_names);
-    let of_job = change.orders.job.iter().flat_map(|job| job.secrets.names());
+    let of_job = change
+        .orders
+        .jobs
+        .iter()
+        .flat_map(|job| job.secrets.names());
     let mut names = of_apps.chain(of_job);
     let name = names.find(|name| cluster.export.secrets.get(name).is_none())?;
     Some(format!(
@@ -382,11 +385,9 @@ pub fn obstacle(cluster: &Cluster, change: &Change) -> Option<String> {
             "is refused, because a maintenance of {host} is planned: see `tepui maintenance`."
         ));
     }
-    let job = change.orders.job.as_ref()?;
-    let why = cluster
-        .export
-        .secrets
-        .why_waiting(job.secrets.names())
+    let mut jobs = change.orders.jobs.iter();
+    let why = jobs
+        .find_map(|job| cluster.export.secrets.why_waiting(job.secrets.names()))
         .filter(|_| lists_all_secrets(&cluster.export))?;
     Some(format!("starts no run. {why}"))
 }

@@ -12,7 +12,7 @@ use tepui_definitions::Defects;
 use tepui_export::{AgentState, Gap};
 use tepui_services::{App, PathId};
 
-/// At most this many apps or hosts are named one by one.
+/// A verdict lists at most this many uncertainties.
 const NAMED: usize = 5;
 
 /// Formats a duration, as in `40 s` or `2 min 5 s`.
@@ -36,10 +36,7 @@ fn between([least, most]: [Duration; 2]) -> String {
 }
 
 pub fn some(names: &[&str]) -> String {
-    match names.len().saturating_sub(NAMED) {
-        0 => names.join(", "),
-        more => format!("{} and {more} more", names[..NAMED].join(", ")),
-    }
+    tepui_core::words::some_of(names)
 }
 
 /// The app with the smallest share of instances that stayed ready throughout a run.
@@ -148,7 +145,7 @@ fn long_time(length: Duration) -> String {
 /// What happens in the run of a seed, as in `the loss of web-7, 12 s into the change of /shop`.
 pub fn what(change: &Change, seed: u64) -> String {
     let mut names: Vec<&str> = change.orders.after.keys().map(|id| &**id).collect();
-    names.extend(change.orders.job.iter().map(|job| job.name.as_str()));
+    names.extend(change.orders.jobs.iter().map(|job| job.name.as_str()));
     let mut parts = Vec::from_iter(
         change
             .deploys()
@@ -170,6 +167,7 @@ pub fn goes_wrong(change: &Change, run: &RunResult, wrong: &RunFailure) -> Strin
     let what = what(change, run.seed);
     match wrong {
         RunFailure::Broken(why) => format!("The simulation failed in {what}: {}", ended(why)),
+        RunFailure::Site(text) => format!("Goes wrong in {what}. {text}"),
         RunFailure::NotDone(why) => {
             let within = time(change.within);
             format!(
@@ -265,7 +263,7 @@ pub fn assumed(cluster: &Cluster, change: &Change, run: &RunResult) -> Vec<Strin
         all.push("A lost host never returns, and is not marked gone by an operator.".into());
         let services = cluster.services.as_ref();
         if services.is_some_and(|services| !services.published_apps().is_empty()) {
-            all.push("Clients can still reach a load balancer. Those are not simulated.".into());
+            all.push("Clients find any load balancer that is left.".into());
         }
     }
     let apps = simulated(cluster, change, run.seed);
@@ -285,7 +283,12 @@ pub fn assumed(cluster: &Cluster, change: &Change, run: &RunResult) -> Vec<Strin
         counted(jobs(cluster, change, run.seed).len(), "job run"),
         tasks.filter(|task| !is_simulated(task)).count(),
     ));
-    all.push("Masters and schedulers do not fail.".into());
+    all.push(
+        match cluster.export.topology.is_some() && !change.losses.is_empty() {
+            true => "Masters and schedulers fail only with their hosts.".into(),
+            false => "Masters and schedulers do not fail.".into(),
+        },
+    );
     all.extend(crate::preemption::assumed(cluster, change));
     all.extend(adaptive(cluster, change, run));
     all.extend((run.apps.keys()).filter_map(|id| defect(&cluster.defects, id)));

@@ -18,6 +18,17 @@ const THIRD_MIN: f32 = 0.15;
 /// instance was replaced.
 const DROP: f32 = 0.9;
 
+/// By how much `values` have grown, if that is notable and each third has its share of it.
+fn steady_growth(values: &[f32]) -> Option<f32> {
+    let steps = values.len() - 1;
+    let points = [0, 1, 2, 3].map(|third| values[third * steps / 3]);
+    let growth = points[3] - points[0];
+    let is_steady = points
+        .windows(2)
+        .all(|pair| pair[1] - pair[0] >= growth * THIRD_MIN);
+    (is_steady && growth >= GROWTH_MIN.max(points[0] * GROWTH_FRACTION_MIN)).then_some(growth)
+}
+
 /// Describes the growth at the end of `values`, which are in MiB. `headroom` is the memory that is
 /// left before an instance is killed.
 pub fn describe(values: &[Option<f32>], step_secs: u64, headroom: Option<f32>) -> Option<String> {
@@ -31,20 +42,10 @@ pub fn describe(values: &[Option<f32>], step_secs: u64, headroom: Option<f32>) -
         run.push(value);
     }
     run.reverse();
-    if run.len() < VALUES_MIN {
-        return None;
-    }
-    // The first value may be from the middle of the instance's start.
-    let run = &run[1..];
-    let steps = run.len() - 1;
-    let points = [0, 1, 2, 3].map(|third| run[third * steps / 3]);
-    let growth = points[3] - points[0];
-    let is_steady = points
-        .windows(2)
-        .all(|pair| pair[1] - pair[0] >= growth * THIRD_MIN);
-    if growth < GROWTH_MIN.max(points[0] * GROWTH_FRACTION_MIN) || !is_steady {
-        return None;
-    }
+    // A leak can begin long after the start, so the longest steady rise at the end counts. The
+    // first value may be from the middle of the instance's start.
+    let mut rises = (1..=run.len().checked_sub(VALUES_MIN)? + 1).map(|start| &run[start..]);
+    let (growth, steps) = rises.find_map(|rise| Some((steady_growth(rise)?, rise.len() - 1)))?;
     let millis = (steps as u64).saturating_mul(step_secs.saturating_mul(SECOND));
     let amount = Unit::Mib.format(growth);
     let period = span(millis);
@@ -73,6 +74,16 @@ mod tests {
             "Memory keeps growing: by 16 MiB in 2 min. This may be a leak. At this rate, an \
              instance reaches its limit in about 6 min."
         );
+    }
+
+    #[test]
+    fn a_rise_after_a_long_calm_is_reported() {
+        let values = Vec::from_iter(
+            [28; 60]
+                .into_iter()
+                .chain((1..=10).map(|step| 28 + 4 * step)),
+        );
+        assert!(describe(&values).unwrap().contains("by 40 MiB"));
     }
 
     #[test]

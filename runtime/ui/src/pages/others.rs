@@ -1,4 +1,4 @@
-//! The web UI's pages for offers, claims, maintenance, masters, the timeline, search and help.
+//! The pages for offers, claims, risks, maintenance, masters, the timeline, search and help.
 
 use super::{Button, Frame, Listing, html, listed, page};
 use crate::html as h;
@@ -8,6 +8,7 @@ use tepui_api::faults;
 use tepui_api::faults::notes::NOTES;
 use tepui_api::model::{AgentState, Event, EventKind, TaskState, Window};
 use tepui_api::query::{Field, Problem};
+use tepui_api::reserve::Risks;
 use tepui_api::rights::{Object, Verb};
 use tepui_api::routes::cluster;
 use tepui_api::view::{self, ClaimRow, List, Masters, OfferRow, Search};
@@ -50,6 +51,26 @@ pub fn claims(context: &Context<'_>) -> Result<Response, Stop> {
     listed(context, found, "claims", "made", |status, view, list| {
         let frame = Frame::new(context, "more", "Claims");
         html(status, &Claims { frame, view, list })
+    })
+}
+
+#[derive(Template)]
+#[template(path = "risks.html")]
+struct RisksPage<'a> {
+    frame: Frame<'a>,
+    view: &'a Risks,
+    /// The names of the hosts, racks and zones whose loss has no consequences.
+    harmless: Vec<String>,
+}
+
+/// Shows what the loss of each host, rack and zone would do.
+pub fn risks(context: &Context<'_>) -> Result<Response, Stop> {
+    let view = &cluster::risks(context)?;
+    let harmless = view.items.iter().filter(|row| row.findings.is_empty());
+    page(&RisksPage {
+        frame: Frame::new(context, "more", "Risks"),
+        harmless: harmless.map(|row| row.selector.clone()).collect(),
+        view,
     })
 }
 

@@ -35,6 +35,7 @@ fn claim(cluster: &Cluster, name: &str, state: ClaimState) -> Claim {
             task_id: task.id.clone(),
         }],
         victim_count: 1,
+        waits_for_guarantees: false,
     }
 }
 

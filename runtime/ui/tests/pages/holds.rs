@@ -32,6 +32,7 @@ fn claim(name: &str, task: &Task, held: f64) -> Claim {
         agents: vec![task.agent_id.clone()],
         victims: Vec::new(),
         victim_count: 0,
+        waits_for_guarantees: false,
     }
 }
 

@@ -35,13 +35,13 @@ const PAST: Range<Wall> = Wall(0)..Wall(1);
 const MISHAPS_MAX: u32 = 3;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Account {
+pub(crate) struct Account {
     pub directory: String,
     pub thumbprint: String,
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Issued {
+pub(crate) struct Issued {
     pub certificate: Certificate,
     pub serial: u64,
     /// The [`World::epoch`] in which it was ordered.
@@ -60,7 +60,7 @@ struct Order {
 
 /// What the driver and the CA keep for one job.
 #[derive(Debug, Default)]
-pub(super) struct Session {
+pub(crate) struct Session {
     pub epoch: u64,
     /// Whether something has happened that even a correct client does not overcome in this job.
     pub is_doomed: bool,
@@ -80,7 +80,7 @@ impl Session {
 }
 
 #[derive(Debug)]
-pub(super) struct World {
+pub(crate) struct World {
     rng: Rng,
     /// How many of 100 requests to the CA fail.
     trouble: u64,
@@ -162,6 +162,26 @@ impl World {
         }
     }
 
+    /// A world in which nothing fails, unless [`World::on_tick`] is called.
+    pub fn calm(rng: Rng) -> World {
+        World {
+            trouble: 0,
+            ..World::new(rng)
+        }
+    }
+
+    /// Lets the load balancers serve the leader's current routes.
+    pub fn reload(&mut self, leader: &Services) {
+        self.served.clear();
+        for id in leader.published_apps() {
+            for route in leader.balancer_routes(&id) {
+                if let Some(thumbprint) = route.acme_thumbprint {
+                    self.served.insert(route.publication.name(), thumbprint);
+                }
+            }
+        }
+    }
+
     /// Whether the secret has the key of the configured account.
     pub fn has_key_of(&self, acme: &Acme) -> bool {
         let key = self.key.as_ref();
@@ -179,17 +199,10 @@ impl World {
 
     /// Lets a second pass, in which load balancers may reload, and records and CAs may change.
     pub fn on_tick(&mut self, cx: &Context<'_>, leader: &Services) {
-        let rng = &mut self.rng;
-        if cx.is_stored() && rng.chance(1, 2) {
-            self.served.clear();
-            for id in leader.published_apps() {
-                for route in leader.balancer_routes(&id) {
-                    if let Some(thumbprint) = route.acme_thumbprint {
-                        self.served.insert(route.publication.name(), thumbprint);
-                    }
-                }
-            }
+        if cx.is_stored() && self.rng.chance(1, 2) {
+            self.reload(leader);
         }
+        let rng = &mut self.rng;
         if cx.is_healed() {
             self.records.clear();
             self.outage_until = Duration::ZERO;

@@ -29,7 +29,7 @@
 //! and each automatic domain must get a certificate of the current CA.
 
 mod acme;
-mod ca;
+pub(crate) mod ca;
 mod checks;
 mod hosts;
 mod orders;

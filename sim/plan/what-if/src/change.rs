@@ -184,13 +184,14 @@ impl Loss {
 }
 
 /// Groups the indices of `machines` by each machine's value of `field`. If the field is the host,
-/// each machine is also listed under its own name.
+/// each machine is also listed under its own name and its alias.
 pub(super) fn by_value<'a>(machines: &'a [Machine], field: &str) -> BTreeMap<&'a str, Vec<usize>> {
     let (by_name, mut all) = (is_host(field), BTreeMap::<_, Vec<_>>::new());
     for (number, machine) in machines.iter().enumerate() {
         let value = machine.value(field);
-        let name = Some(machine.name.as_str()).filter(|name| by_name && value != Some(name));
-        for value in value.into_iter().chain(name) {
+        let names = [machine.name.as_str(), machine.alias.as_str()];
+        let names = names.into_iter().filter(|name| by_name && !name.is_empty());
+        for value in BTreeSet::from_iter(value.into_iter().chain(names)) {
             all.entry(value).or_default().push(number);
         }
     }

@@ -191,6 +191,18 @@ fn steps_keep_their_order_and_their_volumes_under_random_faults() {
 }
 
 #[test]
+fn a_greedy_team_delays_neither_apps_nor_backups_nor_certificates_of_another() {
+    let probes = [
+        "teams.replaced",
+        "teams.started",
+        "teams.backed-up",
+        "teams.certified",
+        "teams.theft-tried",
+    ];
+    reach("operator/teams", 6, &probes);
+}
+
+#[test]
 fn no_order_of_an_operator_loses_data() {
     let probes = [
         "operator.rescued",

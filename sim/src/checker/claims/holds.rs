@@ -66,7 +66,11 @@ pub(super) fn check_size(view: &ClaimView) -> Result<(), Broken> {
 }
 
 /// Checks that the free, held, offered and used resources of each agent add up to its total.
-pub(super) fn check_sums(claims: &[ClaimView], occupancy: &Occupancy) -> Result<(), Broken> {
+pub(super) fn check_sums(
+    leading: &Leading,
+    claims: &[ClaimView],
+    occupancy: &Occupancy,
+) -> Result<(), Broken> {
     for (agent_id, host) in &occupancy.hosts {
         // The sums cannot agree until the agent answers that it does not have the surplus tasks.
         // The leader must not hand out any of its resources before that.
@@ -81,6 +85,9 @@ pub(super) fn check_sums(claims: &[ClaimView], occupancy: &Occupancy) -> Result<
             if on == agent_id {
                 unused.add(&Amounts::of(held).all);
             }
+        }
+        for vacancy in leading.vacancies_on(agent_id) {
+            unused.add(&Amounts::of(vacancy).all);
         }
         let left = host.left(|_| true).all;
         let is_equal = SUMMED

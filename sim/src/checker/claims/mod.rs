@@ -280,7 +280,7 @@ impl ClaimChecker {
         for preemption in &fresh {
             check.check_preemption(preemption)?;
         }
-        holds::check_sums(&claims, &occupancy)?;
+        holds::check_sums(leading, &claims, &occupancy)?;
         term.records.retain(|key, record| {
             let mut views = claims.iter();
             views.any(|view| key.names(view) && view.since == record.claimed_at)

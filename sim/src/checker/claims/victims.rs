@@ -181,11 +181,14 @@ impl Check<'_> {
         Ok(())
     }
 
-    /// What all claims together need on an agent.
+    /// What all claims together need on an agent, and what is kept there for replacements.
     fn promised(&self, host: &Occupied) -> Quantities {
         let mut sum = Quantities::ZERO;
         for view in self.claims {
             sum.add(&times(&view.claim.amounts, parts_on(view, host)));
+        }
+        for vacancy in self.leading.vacancies_on(&host.agent.id) {
+            sum.add(&vacancy.quantities());
         }
         sum
     }

@@ -82,6 +82,7 @@ fn small_jobs_leave_the_capacity_that_is_held_for_an_urgent_one() {
         victims: 0,
         until: None,
         closed: Vec::new(),
+        waits_for_guarantees: false,
     };
     bench.step(|jobs, now, step| jobs.on_claims(now, &[status], step));
     assert_eq!(bench.offer_agents(&["cpus:2;mem:1000;disk:1000"]), []);
@@ -162,6 +163,7 @@ fn runs_that_can_never_fit_leave_their_turn_to_later_ones() {
             victims: 0,
             until: None,
             closed: Vec::new(),
+            waits_for_guarantees: false,
         };
         bench.step(|jobs, now, step| jobs.on_claims(now, &[status(state)], step));
         bench.wait(1);

@@ -204,6 +204,7 @@ fn machine(export: &Export, id: &AgentId, agent: &Agent) -> Machine {
     Machine {
         name: id.to_string(),
         hostname: info.hostname.clone(),
+        alias: export.host_name(id).into(),
         attributes,
         closed: agent.state != AgentState::Connected
             || export.operator.marks.contains_key(id)

@@ -256,6 +256,7 @@ impl World {
                 victims: 0,
                 until: None,
                 closed: self.closed.clone(),
+                waits_for_guarantees: false,
             }
         };
         let statuses: Vec<_> = self.claims.iter().map(status).collect();

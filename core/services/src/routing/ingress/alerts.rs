@@ -21,6 +21,7 @@ fn alert(kind: RoutingAlertKind, app: Option<&PathId>, text: String) -> RoutingA
         app,
         balancer: None,
         text,
+        is_critical: false,
     }
 }
 
@@ -49,6 +50,12 @@ impl Ingress {
     /// Whether a host is marked as a load balancer, or one that serves `publish` has reported.
     pub fn has_balancers(&self) -> bool {
         !self.host_services.balancers.is_empty() || !self.reports.is_empty()
+    }
+
+    /// Whether a marked host has recently reported that its load balancer runs.
+    pub fn has_running_host(&self, now: Time) -> bool {
+        let mut contacts = self.contacts.values();
+        contacts.any(|(polled_at, problem)| now.since(*polled_at) < POLLING && problem.is_none())
     }
 
     /// The problems of marked hosts.

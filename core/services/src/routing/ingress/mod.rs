@@ -63,6 +63,10 @@ pub fn trace(tracer: &mut tepui_schema::Tracer) {
     tracer.trace::<String>(ACME_DIRECTORY);
     tracer.trace::<CertificateOrder>(CERTIFICATE);
     tracer.trace::<tepui_network::Zone>(keys::DOMAIN);
+}
+
+#[cfg(test)]
+pub fn trace_released(tracer: &mut tepui_schema::Tracer) {
     tracer.trace::<released::ReleasedName>(keys::RELEASED_DOMAIN);
 }
 

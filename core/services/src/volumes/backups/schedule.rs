@@ -5,17 +5,26 @@ use super::{BackupSchedule, Turn, Volumes, elapsed};
 use crate::api::{BackupOrigin, Error};
 use crate::definition::{BackupPolicy, PathId};
 use crate::keys::{self, BACKUP_SCHEDULE};
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
+use tepui_core::ids::AgentId;
 use tepui_core::time::{Wall, doubled};
+use tepui_network::Zone;
 
 /// The maximum number of backups of one volume that users may request.
 const MANUAL_MAX: usize = 100;
 /// The wait after the first failed attempt. It doubles, up to the period or [`RETRY_MAX`].
 const RETRY_FIRST: Duration = Duration::from_secs(5);
 const RETRY_MAX: Duration = Duration::from_secs(1800);
+
+/// The team and the agent of an attached volume.
+fn turn_of(key: &Arc<str>, apps: Apps<'_>) -> Option<(Zone, AgentId)> {
+    let agent = apps.attached_agent(key)?;
+    Some((PathId::of_volume(key)?.team(), agent.id.clone()))
+}
 
 impl Volumes {
     /// Gives a schedule to each attached volume whose app has a policy, and removes those that are
@@ -86,25 +95,58 @@ impl Volumes {
         Ok(())
     }
 
-    /// Starts the backups that are due. The volume with the oldest backup goes first, so that none
-    /// starves while the limits are reached.
+    /// Starts the backups that are due. On each agent, teams take turns, and within a team the
+    /// volume with the oldest backup goes first. So none starves while the limits are reached.
     pub(super) fn start_backups(&mut self, turn: &mut Turn<'_>) {
         let mut due = Vec::new();
         for (key, schedule) in &self.backups.schedules {
             if schedule.is_requested
                 || self.is_backup_due(key, schedule, turn.now.wall, turn.apps())
             {
-                let backups = self.backups.of_volume(key);
-                let last = backups.map(|backup| backup.label.taken_at).max();
-                let failed = schedule.failure.as_ref().map(|failure| failure.at);
-                due.push((!schedule.is_requested, last.max(failed), Arc::clone(key)));
+                due.push((
+                    !schedule.is_requested,
+                    self.last_attempt(key),
+                    Arc::clone(key),
+                ));
             }
         }
         due.sort();
+        let apps = turn.apps();
+        let teams = due.iter().filter_map(|(.., key)| PathId::of_volume(key));
+        if BTreeSet::from_iter(teams.map(|id| id.team())).len() > 1 {
+            let turns = self.last_turns(apps);
+            due.sort_by_cached_key(|(.., key)| turns.get(&turn_of(key, apps)?).copied());
+        }
         self.backups.waits.clear();
         for (_, _, key) in &due {
             self.start_backup(key, turn);
         }
+    }
+
+    /// When a volume's last backup began, or its last attempt failed.
+    fn last_attempt(&self, key: &Arc<str>) -> Option<Wall> {
+        let backups = self.backups.of_volume(key);
+        let failure = self.backups.schedules.get(key)?.failure.as_ref();
+        let times = backups.map(|backup| backup.label.taken_at);
+        times.chain(failure.map(|failure| failure.at)).max()
+    }
+
+    /// When each team last used each agent for a backup.
+    fn last_turns(&self, apps: Apps<'_>) -> BTreeMap<(Zone, AgentId), Wall> {
+        let keys = self.backups.schedules.keys();
+        let ended = keys.filter_map(|key| Some((key, self.last_attempt(key)?)));
+        let running = self
+            .backups
+            .copies()
+            .map(|copy| (&copy.label.volume, copy.label.taken_at));
+        let mut turns = BTreeMap::new();
+        for (key, at) in ended.chain(running) {
+            if let Some(turn) = turn_of(key, apps) {
+                let last = turns.entry(turn).or_insert(at);
+                *last = at.max(*last);
+            }
+        }
+        turns
     }
 
     /// Whether the policy asks for a backup of this volume now. A stopped instance gets none,

@@ -4,12 +4,16 @@ use super::super::of_app;
 use super::{Apps, BackupRecord, Backups, Condition, Volumes};
 use crate::api::{Availability, Backup, BackupOrigin, BackupStatus, BackupView};
 use crate::definition::{App, BackupPolicy, PathId, Version};
+use crate::keys;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use tepui_core::ids::AgentId;
+use tepui_core::scheduler::replicated::Entries;
 use tepui_core::time::Wall;
+use tepui_core::wire::{self, DecodeError};
 
 impl Backups {
     fn view(&self, record: &BackupRecord) -> BackupView {
@@ -49,6 +53,24 @@ impl Volumes {
             views.extend(records.iter().rev().map(|record| backups.view(record)));
         }
         views
+    }
+
+    /// See [`crate::export::backups`].
+    pub fn stored_backups(entries: &Entries) -> Result<Vec<Arc<Backup>>, DecodeError> {
+        let mut newest = BTreeMap::new();
+        for (_, bytes) in keys::with_prefix(entries, keys::BACKUP) {
+            let record: BackupRecord = wire::decode(bytes)?;
+            if record.deletion.is_some() || matches!(record.condition, Condition::Damaged(..)) {
+                continue;
+            }
+            let backup = record.backup;
+            let place = (Arc::clone(&backup.label.volume), backup.host().cloned());
+            let known = newest.entry(place).or_insert_with(|| Arc::clone(&backup));
+            if rank(&backup) > rank(known) {
+                *known = backup;
+            }
+        }
+        Ok(newest.into_values().collect())
     }
 
     /// The backup with this id.
@@ -191,6 +213,12 @@ impl Backup {
     /// The start of its id, as messages and tables show it.
     pub(crate) fn short_id(&self) -> String {
         self.label.id.chars().take(8).collect()
+    }
+
+    /// The agent that stores it, unless it is outside the cluster.
+    #[must_use]
+    pub fn host(&self) -> Option<&AgentId> {
+        self.repository.is_none().then_some(&self.agent.id)
     }
 
     /// Where it is, such as "on host-2".

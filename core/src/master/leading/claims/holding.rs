@@ -90,7 +90,7 @@ impl Leading {
     fn helps(&self, key: Key, agent: AgentIndex, resources: &Resources) -> bool {
         let mut usable = Quantities::ZERO;
         self.claims[key].add_usable(&mut usable, resources);
-        self.wanted(key, agent).overlaps(&usable)
+        self.wanted(key, agent, &usable).overlaps(&usable)
     }
 
     /// Whether a claim may take the resources of an open offer.
@@ -107,8 +107,8 @@ impl Leading {
         offered.framework != self.claims[key].framework || age >= OWN_OFFER_WAIT_MILLIS
     }
 
-    /// What a hold lacks, as far as the quotas allow it to take that now.
-    fn wanted(&self, key: Key, agent: AgentIndex) -> Quantities {
+    /// What a hold lacks, as far as the quotas allow it to take that once `freed` is free too.
+    fn wanted(&self, key: Key, agent: AgentIndex, freed: &Quantities) -> Quantities {
         let held = self.claims.hold(key, agent).expect("the hold exists");
         let mut wanted = held.missing();
         let allocator = self.allocation.allocator();
@@ -117,26 +117,41 @@ impl Leading {
         if let Some(quota) = quotas.get(&own) {
             wanted = capped(&wanted, &reduced(&quota.limits, &allocator.consumed(&own)));
         }
-        if held.is_firm {
-            // Its plan has left enough for the guarantees of other roles.
-            return wanted;
-        }
-        let mut unmet = Quantities::ZERO;
-        for (role, quota) in quotas {
-            if !quota.guarantees.is_zero() && *role != own {
-                unmet.add(&quota.guarantees.saturating_sub(&allocator.consumed(role)));
-            }
-        }
+        // This applies to a firm hold too. Its plan counts open offers as free, but they may be
+        // accepted.
         let mut surplus = Limits::NONE;
-        for (name, milli) in unmet.iter() {
-            let free = allocator.free_unreserved().milli(name);
+        for (name, milli) in self.unmet_guarantees(key).iter() {
+            let free = allocator.free_unreserved().milli(name) + freed.milli(name);
             set_limit(&mut surplus, name, free - milli);
         }
         capped(&wanted, &surplus)
     }
 
+    /// What the roles other than the claim's lack of their guarantees.
+    fn unmet_guarantees(&self, key: Key) -> Quantities {
+        let own = self.claims[key].claim.role.top();
+        let mut unmet = Quantities::ZERO;
+        for (role, quota) in &self.operator.state().quotas {
+            if !quota.guarantees.is_zero() && *role != own {
+                let consumed = self.allocation.allocator().consumed(role);
+                unmet.add(&quota.guarantees.saturating_sub(&consumed));
+            }
+        }
+        unmet
+    }
+
+    /// See [`crate::model::ClaimStatus::waits_for_guarantees`].
+    pub(super) fn waits_for_guarantees(&self, key: Key) -> bool {
+        let free = self.allocation.allocator().free_unreserved();
+        let needed = &self.claims[key].claim.amounts;
+        self.unmet_guarantees(key).iter().any(|(name, unmet)| {
+            let (free, needed) = (free.milli(name), needed.milli(name));
+            needed > 0 && free >= needed && free - unmet < needed
+        })
+    }
+
     pub(super) fn take_free(&mut self, key: Key, agent: AgentIndex) {
-        let mut wanted = self.wanted(key, agent);
+        let mut wanted = self.wanted(key, agent, &Quantities::ZERO);
         let standing = &self.claims[key];
         let Some(free) = self.allocation.free(agent) else {
             return;

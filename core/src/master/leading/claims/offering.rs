@@ -295,6 +295,8 @@ impl Leading {
             victims: u32::try_from(victims).unwrap_or(u32::MAX),
             until: until.map(|at| standing.since.wall_at(at)),
             closed: Vec::new(),
+            waits_for_guarantees: matches!(state, ClaimState::Waiting | ClaimState::Holding)
+                && self.waits_for_guarantees(key),
         }
     }
 

@@ -250,6 +250,9 @@ impl Leading {
         if now < start {
             return Some(Plan::nothing(ClaimState::Pending, Some(start)));
         }
+        if let Some(until) = self.awaits_vacancies(key, now) {
+            return Some(Plan::nothing(ClaimState::Pending, Some(until)));
+        }
         let is_new = now < self.elected_at.mono + AGENTS_WAIT;
         let expects_agents = is_new && !self.agents.recovered().is_empty();
         if expects_agents || self.allocation.paused().is_some() {

@@ -7,6 +7,7 @@
 use super::super::tasks::role_of;
 use super::super::{Leading, Timer};
 use super::standing::Key;
+use crate::ids::AgentId;
 use crate::master::arena::{AgentIndex, FrameworkIndex, TaskIndex};
 use crate::model::VACANCY_MAX;
 use crate::placement::parts_in;
@@ -30,10 +31,16 @@ pub struct Vacancy {
 }
 
 impl Leading {
+    /// The part of [`Self::held_on`] that ended tasks of apps have freed, and no claim holds yet.
+    pub fn vacancies_on(&self, agent_id: &AgentId) -> impl Iterator<Item = &Resources> {
+        let agent = self.agents.find(agent_id);
+        let all = agent.and_then(|agent| self.claims.vacancies.get(&agent));
+        all.into_iter().flatten().map(|vacancy| &vacancy.resources)
+    }
+
     /// Call this when the agent has reported the end of a task, and its resources were freed.
     pub(in super::super) fn keep_vacancy(&mut self, index: TaskIndex, now: Time) {
-        // Without claims, no work waits that could take the resources.
-        if self.claims.is_empty() || self.claims.victims.contains_key(&index) {
+        if self.claims.victims.contains_key(&index) {
             return;
         }
         let task = &self.tasks[index];
@@ -45,6 +52,7 @@ impl Leading {
             || framework.peer.is_none()
             || !allocator.is_agent_active(agent)
             || allocator.beyond_limits().any(|(top, _)| top.covers(&role))
+            || !self.has_waiting_work()
         {
             return;
         }
@@ -72,6 +80,30 @@ impl Leading {
         if self.timers.at(&Timer::Vacancies).is_none() {
             self.timers.set(Timer::Vacancies, review_at);
         }
+    }
+
+    /// Whether any work could take what an app's task frees.
+    fn has_waiting_work(&self) -> bool {
+        !self.claims.is_empty()
+            || self.frameworks.iter().any(|(_, framework)| {
+                framework.peer.is_some()
+                    && !framework.info.capabilities.long_running
+                    && framework.suppressed.len() < framework.info.roles.len()
+            })
+    }
+
+    /// Until when a new claim waits for recent vacancies, which may spare it a preemption.
+    pub(super) fn awaits_vacancies(&self, key: Key, now: Time) -> Option<Time> {
+        let standing = &self.claims[key];
+        let may_preempt = !self.operator.state().preemptible.is_empty();
+        if !may_preempt || !standing.claim.replaces.is_empty() || !standing.agents.is_empty() {
+            return None;
+        }
+        let all = self.claims.vacancies.values().flatten();
+        let newest = all.map(|vacancy| vacancy.since).max()?;
+        // A review may be late by an eighth.
+        let until = newest.min(standing.since.mono) + REVIEW_AFTER + REVIEW_AFTER / 4;
+        (now < until).then_some(until)
     }
 
     /// Ends the vacancies that no claim needs any more.

@@ -66,7 +66,8 @@ pub struct Hoarder {
 }
 
 impl Leading {
-    /// All claims, in the order in which they are served.
+    /// The claims, in the order in which they are served. A dormant one is listed only while it
+    /// holds capacity.
     #[must_use]
     pub fn claims(&self, now: Now) -> Vec<ClaimView> {
         self.claims_at(now.mono)
@@ -75,7 +76,7 @@ impl Leading {
     pub(super) fn claims_at(&self, now: Time) -> Vec<ClaimView> {
         let mut victims = self.victims_by_claim(now);
         let mut claims = Vec::from_iter(self.claims.iter());
-        claims.retain(|(_, standing)| !standing.claim.is_dormant);
+        claims.retain(|(_, standing)| !standing.claim.is_dormant || !standing.filled.is_empty());
         claims.sort_by_key(|(_, standing)| standing.rank);
         let views = claims.into_iter().map(|(key, standing)| {
             let framework = &self.frameworks[standing.framework];

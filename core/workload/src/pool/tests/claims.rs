@@ -51,6 +51,7 @@ fn status(name: &str, state: ClaimState, held_on_a: &str) -> ClaimStatus {
         victims: 0,
         until: None,
         closed: Vec::new(),
+        waits_for_guarantees: false,
     }
 }
 

@@ -58,7 +58,10 @@ pub(super) fn plan(act: &Act, facts: &PlanFacts, survey: Surveyor<'_>) -> Result
     // A drain is possible without a prediction: every app then gets the full time.
     let survey = survey();
     let (preview, method, timeout) = if *start_first {
-        let outlook = outlook(survey, &agents);
+        let export = survey.as_ref().ok().map(|survey| &survey.export);
+        let runs = export.and_then(|export| crate::act::fit::failing_runs(export, &agents));
+        let mut outlook = outlook(survey, &agents);
+        outlook.warnings.extend(runs);
         moved.extend(outlook.moved.iter().map(|(_, app)| app.clone()));
         absent_scheduler.clone_from(&outlook.absent_scheduler);
         let moves_timeout = timeout.unwrap_or(TIMEOUT_DEFAULT);
@@ -148,6 +151,7 @@ pub fn of_outlook(outlook: &DrainOutlook) -> Preview {
         let names = some_of(names.iter().map(String::as_str));
         effects.push(format!("{}: {count} ({names}).", sentence(*fate)));
     }
+    effects.extend(outlook.warnings.iter().cloned());
     if let Some(tasks) = &outlook.preempted {
         effects.push(format!("The replacements fit by stopping {tasks}."));
     }

@@ -29,9 +29,6 @@ use tepui_security::api::ListedHost;
 /// request has one.
 pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(600);
 
-/// The maximum number of names listed in one sentence.
-const NAMED: usize = 5;
-
 /// A change that needs a [`Plan`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct PlanQuestion {
@@ -254,12 +251,7 @@ fn agents_page() -> String {
 
 /// Joins the first few distinct names, and counts the rest.
 fn some_of<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
-    let names = Vec::from_iter(BTreeSet::from_iter(names));
-    let text = names[..names.len().min(NAMED)].join(", ");
-    match names.len().saturating_sub(NAMED) {
-        0 => text,
-        more => format!("{text} and {more} more"),
-    }
+    tepui_core::words::some_of(BTreeSet::from_iter(names))
 }
 
 /// The refusal to move tasks while their scheduler, which has this name, is away.

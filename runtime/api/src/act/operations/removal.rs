@@ -229,8 +229,15 @@ fn check(
 ) -> Result<RemovalOrder, Refusal> {
     let evacuated = removal.evacuated();
     let mut outlook = DrainOutlook::default();
-    if !evacuated.is_empty() {
-        outlook = drain::outlook(survey(), &evacuated);
+    let mut unserved = Vec::new();
+    // A host that is already lost serves nothing, and its removal must not need an export.
+    if removal.agents.iter().any(|agent| agent.is_running) {
+        let survey = survey();
+        let agents = Vec::from_iter(removal.agents.iter().map(|agent| agent.id.clone()));
+        unserved.extend(survey.iter().flat_map(|one| one.unserved_without(&agents)));
+        if !evacuated.is_empty() {
+            outlook = drain::outlook(survey, &evacuated);
+        }
     }
     let (order, overridden) = removal.decide(&outlook).map_err(|obstacle| {
         let why = refusal(&obstacle, removal.name);
@@ -244,6 +251,8 @@ fn check(
     if order.drain.method != DrainMethod::Immediate {
         preview.effects.extend(drain::of_outlook(&outlook).effects);
     }
+    let warnings = unserved.iter().map(|text| format!("Warning: {text}"));
+    preview.effects.extend(warnings);
     // A confirmation covers only the losses that the preview has shown.
     let lost = order.lost.iter().map(AgentId::to_string);
     let losses = Vec::from_iter(lost.chain(overridden.iter().map(cause)));

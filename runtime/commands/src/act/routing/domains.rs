@@ -65,7 +65,7 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
 }
 
 fn certificate(published: &Published, now: Moment) -> Cell {
-    if !published.served {
+    if !published.served && !published.lacks_balancer {
         return Cell::new("in conflict", Tone::Bad);
     }
     let source = match (published.tls.as_deref(), &published.secret) {

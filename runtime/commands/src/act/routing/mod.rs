@@ -38,7 +38,7 @@ struct HostWait {
 }
 
 /// Reads one of the scheduler's routes that earlier releases do not have.
-pub(super) fn read<T: DeserializeOwned>(
+pub(crate) fn read<T: DeserializeOwned>(
     session: &mut Session<'_, '_>,
     service: &mut Service,
     path: &str,

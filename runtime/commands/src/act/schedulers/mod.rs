@@ -2,6 +2,7 @@
 
 mod compose;
 mod file;
+mod moved_domains;
 pub mod notices;
 mod once;
 pub mod queue;

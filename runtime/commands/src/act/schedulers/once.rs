@@ -125,6 +125,11 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
     }
     session.around.world.catch_interrupts();
     send::<Done>(session, &create, of, ChangeOptions::default())?;
+    if session.around.world.has_piped_input() {
+        session.hint(format_args!(
+            "Warning: the command does not get your standard input. To pass it, use `tepui exec`."
+        ));
+    }
     let ended = match start(session, of, &job)? {
         Ok(done) => follow(session, flags, &job, &done)?,
         Err(failure) => Err(failure),

@@ -106,7 +106,8 @@ fn deploy_file(
     path: &Path,
     flags: &Flags,
 ) -> Result<(), Failure> {
-    let changes: Vec<Change> = file.changes().map(|one| with_user(one, flags)).collect();
+    let mut changes: Vec<Change> = file.changes().map(|one| with_user(one, flags)).collect();
+    let moves = super::moved_domains::stage(session, &flags.common.of, &mut changes);
     let mut common = Common {
         source: (path != "-").then(|| path.display().to_string()),
         has_warned: true,
@@ -138,7 +139,7 @@ fn deploy_file(
         has_changed |= outcome != Outcome::Unchanged;
         // Stop if this deployment is waiting for a promotion. Later definitions may depend on the
         // new version, and rolling it back would not undo them.
-        if outcome == Outcome::AwaitsPromotion && index + 1 < changes.len() {
+        if outcome == Outcome::AwaitsPromotion && index + 1 < changes.len() + moves.len() {
             let text = "the remaining definitions were not deployed: promote, then run the file \
                      again";
             return Err(Failure::new(code::FAILED, text));
@@ -150,6 +151,15 @@ fn deploy_file(
             && common.consent.dry_run
         {
             common.earlier.push(definition.clone());
+        }
+    }
+    for (change, text) in moves {
+        session.hint(format_args!("{}", session.shown(&text)));
+        // The scheduler would refuse a dry run, because nothing has been given up.
+        if !common.consent.dry_run {
+            deploy(session, &change, &common, flags.deploying)?;
+            has_changed = true;
+            changes.push(change);
         }
     }
     if !common.consent.dry_run && !flags.deploying.waiting.no_wait {

@@ -136,6 +136,9 @@ enum Verb {
         /// How long to wait for the backup. It continues after that.
         #[arg(long, value_name = "TIME", value_parser = span, default_value = "1h")]
         timeout: Duration,
+        /// Has no effect, because the command asks nothing.
+        #[arg(short, long)]
+        yes: bool,
     },
     /// Save a backup to a tar file on this host.
     SaveBackup(backups::Save),

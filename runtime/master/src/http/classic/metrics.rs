@@ -53,7 +53,9 @@ pub async fn snapshot(
 /// Handles `/metrics`.
 pub async fn for_prometheus(State(master): State<MasterHttp>, caller: Caller) -> Response {
     match all(&master, &caller).await {
-        Some(metrics) => prometheus::answer(&metrics, &OF_MASTER, &ui::faults(&master).await),
+        Some(metrics) => {
+            prometheus::answer(&metrics, &OF_MASTER, &ui::problems::metrics(&master).await)
+        }
         None => ending(),
     }
 }

@@ -102,7 +102,7 @@ pub(super) async fn leader_soon(master: &MasterHttp) -> LeaderView {
 }
 
 /// What is known about the cluster while there is no leader. `None` if the node has stopped.
-pub(super) async fn cluster(master: &MasterHttp) -> Option<Cluster> {
+pub async fn cluster(master: &MasterHttp) -> Option<Cluster> {
     let mut cluster = master.node.inspect(copy::without_leader).await?;
     add(&master.absence.0.borrow().answers, &mut cluster);
     cluster.about.name = Arc::from(master.about.cluster.as_str());

@@ -17,6 +17,7 @@ mod mirror;
 pub mod next_change;
 mod operations;
 mod outputs;
+pub mod problems;
 mod questions;
 mod reasons;
 pub mod releases;
@@ -50,15 +51,12 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tepui_api::act::{Act, RoomAnswer};
 use tepui_api::error::{ErrorBody, ErrorCode};
-use tepui_api::faults::Severity;
-use tepui_api::faults::notes::{RESERVE_HOST, RESERVE_RACK, RESERVE_UNCHECKED, RESERVE_UPGRADE};
 use tepui_api::model::Cluster;
 use tepui_api::schedulers::Reply;
 use tepui_api::time::Moment;
 use tepui_api::{Answer, Given, Need, routes};
 use tepui_core::access::{Action, Object};
 use tepui_http::server::Routes;
-use tepui_http::server::prometheus;
 use tepui_process::access::Caller;
 use tepui_process::http::reply::{Parameters, json, method_not_allowed};
 use tepui_ui::assets;
@@ -145,50 +143,6 @@ async fn is_ready(State(master): State<MasterHttp>) -> Response {
         }
         _ => (StatusCode::OK, "Ready.\n").into_response(),
     }
-}
-
-/// Prometheus metrics that count the objects affected by each problem that needs an operator. Only
-/// the leader reports them.
-pub async fn faults(master: &MasterHttp) -> String {
-    let leads = master.leader.view() == LeaderView::ThisMaster;
-    if !leads || !master.mirror.is_ready(master).await {
-        return String::new();
-    }
-    reserve::refresh(master).await;
-    let found = master.mirror.read(|cluster| {
-        let notes = tepui_api::reserve::notes(cluster);
-        (tepui_api::faults::find(cluster, now()), notes)
-    });
-    let (found, notes) = found.unwrap_or_default();
-    let lines = tepui_api::faults::CONDITIONS.iter().map(|condition| {
-        let same = found.iter().filter(|fault| fault.id == condition.id);
-        let count: usize = same.map(|fault| fault.count).sum();
-        let severity = match condition.severity {
-            Severity::Critical => "critical",
-            Severity::Warning => "warning",
-        };
-        let labels = [("condition", condition.id), ("severity", severity)];
-        prometheus::sample("tepui_faults", &labels, &count)
-    });
-    let help = "The number of objects affected by a problem that needs an operator.";
-    let mut text = prometheus::head("tepui_faults", "gauge", Some(help));
-    text.extend(lines);
-    let help = "The number of hosts, racks or apps that a note about failover capacity concerns.";
-    text += &prometheus::head("tepui_reserve", "gauge", Some(help));
-    for id in [
-        RESERVE_HOST,
-        RESERVE_RACK,
-        RESERVE_UPGRADE,
-        RESERVE_UNCHECKED,
-    ] {
-        let count = notes
-            .iter()
-            .find(|note| note.id == id)
-            .map_or(0, |note| note.count);
-        let labels = [("check", id.trim_start_matches("reserve_"))];
-        text += &prometheus::sample("tepui_reserve", &labels, &count);
-    }
-    text + &master.mirror.read(operations::metrics).unwrap_or_default()
 }
 
 /// A request with its buffered body, so that it can be retried.
@@ -463,8 +417,10 @@ async fn bring_up_to_date(master: &MasterHttp, asked: &UiRequest, is_change: boo
         true => mirror.catch_up().await,
         false => mirror.refresh().await,
     }
-    if OVERVIEWS.contains(&asked.head.uri.path().trim_end_matches('/')) {
-        reserve::refresh(master).await;
+    match asked.head.uri.path().trim_end_matches('/') {
+        "/ui/risks" | "/tepui/v1/risks" => reserve::renew(master).await,
+        path if OVERVIEWS.contains(&path) => reserve::refresh(master).await,
+        _ => {}
     }
 }
 

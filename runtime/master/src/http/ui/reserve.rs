@@ -1,4 +1,4 @@
-//! Checks the cluster's failover capacity when the overview or the metrics are read.
+//! Checks the cluster's failover capacity when the overview, the risks or the metrics are read.
 //!
 //! A check runs on an export of the cluster's state, never on the node's thread. Only one check
 //! runs at a time, and only if the cluster has changed.
@@ -12,8 +12,8 @@ use tepui_api::model::Cluster;
 use tepui_api::reserve::{self, Reserve};
 use tepui_export::{Everything, Source};
 use tepui_spawn::spawn_blocking;
-use tokio::sync::Mutex;
-use tokio::time::timeout;
+use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::time::{sleep_until, timeout};
 
 /// The shortest pause between two checks of the cluster's spare capacity.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -24,6 +24,9 @@ const PAUSE_FACTOR: u32 = 20;
 /// How long a request waits for a running check. If the previous check took longer than this,
 /// requests do not wait.
 const WAIT_MAX: Duration = Duration::from_millis(500);
+
+/// How long a request for the risks waits for a new check, before it gets the previous result.
+const RENEWAL_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// How long app definitions are assumed to be unchanged. They must be read again periodically: a
 /// new `upgradeStrategy` changes no task, so the cluster's fingerprint does not reflect it.
@@ -48,22 +51,46 @@ struct Checked {
 /// result.
 pub async fn refresh(master: &MasterHttp) {
     let watch = master.mirror.reserve();
-    if let Ok(mut last) = Arc::clone(&watch.last).try_lock_owned() {
+    if let Ok(last) = Arc::clone(&watch.last).try_lock_owned() {
         if last.next_at.is_some_and(|at| Instant::now() < at) {
             return;
         }
-        let master = master.clone();
-        // Spawn the check, so that it finishes even if the client disconnects, and the next client
-        // gets the result.
-        tepui_spawn::spawn(async move {
-            let began = Instant::now();
-            check(&master, &mut last).await;
-            last.next_at = Some(Instant::now() + PAUSE_MIN.max(began.elapsed() * PAUSE_FACTOR));
-        });
+        start(master, last);
     }
     if !watch.is_slow.load(Ordering::Relaxed) {
         drop(timeout(WAIT_MAX, watch.last.lock()).await);
     }
+}
+
+/// Checks again even if no task has changed, because load balancers and backups may have. The
+/// pause between checks still applies.
+pub async fn renew(master: &MasterHttp) {
+    let watch = master.mirror.reserve();
+    let asked_at = Instant::now();
+    let renewing = async {
+        let mut last = Arc::clone(&watch.last).lock_owned().await;
+        let next_at = last.next_at.unwrap_or(asked_at);
+        // Another request may have caused a check meanwhile.
+        if last.read_at >= Some(asked_at) || next_at > asked_at + RENEWAL_WAIT_MAX {
+            return;
+        }
+        sleep_until(next_at.into()).await;
+        last.read_at = None;
+        start(master, last);
+        drop(watch.last.lock().await);
+    };
+    drop(timeout(RENEWAL_WAIT_MAX, renewing).await);
+}
+
+/// Spawns a check, so that it finishes even if the client disconnects, and the next client gets the
+/// result.
+fn start(master: &MasterHttp, mut last: OwnedMutexGuard<Checked>) {
+    let master = master.clone();
+    tepui_spawn::spawn(async move {
+        let began = Instant::now();
+        check(&master, &mut last).await;
+        last.next_at = Some(Instant::now() + PAUSE_MIN.max(began.elapsed() * PAUSE_FACTOR));
+    });
 }
 
 /// Checks the cluster's failover capacity, unless the result recorded in `last` is still current.
@@ -74,11 +101,7 @@ async fn check(master: &MasterHttp, last: &mut Checked) -> Option<()> {
     let own = mirror.clone();
     let tasks = mirror.updates().borrow().tasks;
     let look = move |cluster: &Cluster| {
-        let known = if reserve::schedulers(cluster).next().is_none() {
-            Some(Reserve::default())
-        } else {
-            reserve::is_too_large(cluster).then(Reserve::unchecked)
-        };
+        let known = reserve::is_too_large(cluster).then(Reserve::unchecked);
         (
             fingerprint(cluster, tasks),
             cluster.reserve.is_pending(),

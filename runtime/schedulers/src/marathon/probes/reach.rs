@@ -81,6 +81,7 @@ impl Unchecked {
             app: Some(app.clone()),
             balancer: None,
             text: explain(&hosts),
+            is_critical: false,
         });
         alerts.collect()
     }

@@ -17,6 +17,7 @@ struct Listed {
     app: PathId,
     publication: Publication,
     is_served: bool,
+    lacks_balancer: bool,
     source: Source,
     certificate: Option<CertificateOrder>,
 }
@@ -98,6 +99,7 @@ fn read(services: &Services, caller: &Caller) -> Vec<Listed> {
                 app: id.clone(),
                 publication: publication.clone(),
                 is_served: has_balancers && route.is_some(),
+                lacks_balancer: !has_balancers && route.is_some(),
                 source: Source::Off,
                 certificate: None,
             };
@@ -137,6 +139,7 @@ fn published(listed: &Listed, now: Now) -> Published {
         },
         app: listed.app.to_string(),
         served: listed.is_served,
+        lacks_balancer: listed.lacks_balancer,
         tls: Some(tls.into()),
         secret: secret.map(String::from),
         certificate: listed

@@ -126,6 +126,7 @@ async fn a_shared_domain_reveals_nothing_of_its_owner() {
     let domain = json!({
         "address": "www.example/shop", "domain": "www.example", "path": "/shop", "tcpPort": null,
         "app": "/shop/web", "served": false, "tls": "secret", "secret": null, "certificate": null,
+        "lacksBalancer": true,
     });
     assert_eq!(team.get("/v2/domains").await["domains"], json!([domain]));
 }

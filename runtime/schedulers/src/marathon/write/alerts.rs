@@ -62,6 +62,7 @@ fn routing_alert(alert: RoutingAlert) -> api::RoutingAlert {
         app: alert.app.map(|id| id.to_string()),
         balancer: alert.balancer,
         text: alert.text,
+        critical: alert.is_critical,
     }
 }
 

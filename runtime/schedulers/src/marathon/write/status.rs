@@ -233,7 +233,11 @@ impl Context {
         // the failed version can be newer than the current one.
         let current = definition.last_config_change_at..=definition.version;
         let is_recent = |last: &Failure| {
-            current.contains(&last.version) && self.now.0 - last.at.0 <= LATELY_MILLIS
+            // The loss of a host says nothing about the failures of an earlier version.
+            let is_of_host = last.state.is_set_by_masters();
+            !is_of_host
+                && current.contains(&last.version)
+                && self.now.0 - last.at.0 <= LATELY_MILLIS
         };
         definition.app.instances > 0 && view.last_failure.as_deref().is_some_and(is_recent)
     }

@@ -9,6 +9,7 @@ pub use program::serve;
 use crate::change::{Action, Change};
 use crate::cluster::Cluster;
 use crate::results::{Case, Results, Tool};
+use crate::site::{Seen, domain_of};
 use crate::state::{State, Truth};
 use crate::tools::{Answer, Prediction};
 use nodes::Nodes;
@@ -30,6 +31,10 @@ pub const WITHIN: Duration = Duration::from_secs(90);
 pub const RUNS: u64 = 20;
 /// A cluster counts as settled when nothing has changed for this long.
 const SETTLED_AFTER: Duration = Duration::from_secs(8);
+/// How long the load balancers may take to follow a change that is done.
+const ANSWERS_WITHIN: Duration = Duration::from_secs(15);
+/// The cluster counts as leaderless after this long without a leader.
+const ELECTED_WITHIN: Duration = Duration::from_secs(20);
 const SAMPLE_EVERY: Duration = Duration::from_millis(100);
 /// The scheduler's state is read once every this many samples.
 const SAMPLES_PER_EXPORT: u32 = 15;
@@ -51,6 +56,7 @@ impl Results {
         if crate::has_sharing(seed) {
             cluster.add_sharing(&mut rng.fork("sharing"), false);
         }
+        cluster.add_site(&mut rng.fork("site"));
         let mut nodes = Nodes::start(tepui, directory, &cluster)?;
         live_through(&mut nodes, &cluster)?;
         let before = state(&nodes)?;
@@ -61,8 +67,17 @@ impl Results {
             make_real(definition, "", directory);
         }
         let answers = ask(&nodes, &change)?;
+        let seen_before = seen(&nodes, &cluster);
+        let mut risks = Vec::new();
         let truth = match before.accepts(&change) {
-            Ok(changed) => carry_out(&mut nodes, &before, &change, &changed)?,
+            Ok(changed) => {
+                let truth = carry_out(&mut nodes, &before, &change, &changed)?;
+                let seen = seen_at_last(&nodes, &cluster, &seen_before, &change);
+                if let Action::Lose(_) = change.action {
+                    risks = seen.beside_risks(&seen_before, &before.export, &change, WITHIN);
+                }
+                truth.or_failure(seen.failure(&seen_before, &change))
+            }
             Err(refusal) if nodes.run(&order(&change, directory))?.status.success() => {
                 return Err(io::Error::other(format!(
                     "accepted, but judged {refusal:?}"
@@ -75,10 +90,35 @@ impl Results {
             change: change.step().to_string(),
             features,
             truth,
-            has_preempted: has_lost_batch_work(&before.export, &nodes.export()?, &change),
+            has_preempted: (nodes.export())
+                .is_ok_and(|after| has_lost_batch_work(&before.export, &after, &change)),
             answers,
+            risks,
         });
         Ok(())
+    }
+}
+
+/// Requests each domain through the load balancers.
+fn seen(nodes: &Nodes, cluster: &Cluster) -> Seen {
+    let domains = cluster.apps.iter().map(|app| domain_of(&app.id));
+    Seen {
+        has_leader: nodes.export().is_ok(),
+        domains: domains
+            .map(|one| (one.clone(), nodes.answers(&one)))
+            .collect(),
+    }
+}
+
+/// Waits until everything answers that did `before`, for at most [`ANSWERS_WITHIN`].
+fn seen_at_last(nodes: &Nodes, cluster: &Cluster, before: &Seen, change: &Change) -> Seen {
+    let start = Instant::now();
+    loop {
+        let seen = seen(nodes, cluster);
+        if seen.failure(before, change).is_none() || start.elapsed() > ANSWERS_WITHIN {
+            return seen;
+        }
+        sleep(SAMPLE_EVERY * SAMPLES_PER_EXPORT);
     }
 }
 
@@ -151,20 +191,23 @@ fn state(nodes: &Nodes) -> io::Result<State> {
 }
 
 /// Waits until the ready instances and the agents stop changing, for at most [`WITHIN`].
-fn settle(nodes: &Nodes) -> io::Result<()> {
+fn settle(nodes: &Nodes) {
     let start = Instant::now();
     let mut since = Instant::now();
     let mut last = None;
     while since.elapsed() < SETTLED_AFTER && start.elapsed() < WITHIN {
         sleep(SAMPLE_EVERY * SAMPLES_PER_EXPORT);
-        let state = state(nodes)?;
+        // The history may have cut the leader's power.
+        let Ok(state) = state(nodes) else {
+            since = Instant::now();
+            continue;
+        };
         let mut agents = state.export.agents.values();
         let current = Some((state.serving, state.services.deployments().len()));
         if current != last || agents.any(|agent| agent.state == AgentState::Silent) {
             (since, last) = (Instant::now(), current);
         }
     }
-    Ok(())
 }
 
 fn live_through(nodes: &mut Nodes, cluster: &Cluster) -> io::Result<()> {
@@ -181,11 +224,20 @@ fn live_through(nodes: &mut Nodes, cluster: &Cluster) -> io::Result<()> {
     for definition in &cluster.first {
         deploy(nodes, definition)?;
     }
-    settle(nodes)?;
+    settle(nodes);
     for step in &cluster.steps {
         take_step(nodes, step)?;
     }
-    settle(nodes)
+    settle(nodes);
+    for app in cluster
+        .apps
+        .iter()
+        .filter(|app| app.definition["backup"].is_object())
+    {
+        // As in the rest of the history, the scheduler may refuse it.
+        nodes.run(&["volumes", "backup", &app.id, "--yes", "--no-wait"])?;
+    }
+    Ok(())
 }
 
 fn deploy(nodes: &Nodes, definition: &Value) -> io::Result<()> {
@@ -321,7 +373,11 @@ fn carry_out(
                 *count = serving.get(app).copied().unwrap_or(0).min(*count);
             }
         }
-        let mut after = state(nodes)?;
+        let mut after = match state(nodes) {
+            Ok(after) => after,
+            Err(_) if start.elapsed() > ELECTED_WITHIN => return Ok(Truth::NoLeader),
+            Err(_) => continue,
+        };
         after.fewest = Some(fewest.clone());
         let truth = after.judge(before, change, changed);
         if !matches!(truth, Truth::NotDone(_)) || start.elapsed() > WITHIN {

@@ -10,11 +10,13 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
+use std::time::Duration;
 use tepui_core::model::AgentInfo;
 use tepui_core::registry::OperatorState;
 use tepui_core::resources::Resource;
 use tepui_export::Export;
-use tepui_harness::client::Api;
+use tepui_harness::client::Client;
+use tepui_harness::http::{Connection, request_head};
 use tepui_harness::node::Running;
 use tepui_harness::ports::free_ports;
 use tepui_services::Reclaim;
@@ -30,11 +32,19 @@ const AGENT_FLAGS: [&str; 5] = [
      user_namespace,private_files",
 ];
 
+/// The port of each load balancer, on its host's own address.
+const HTTP_PORT: u16 = 8000;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// The processes of a cluster. Dropping this value stops them all.
 pub struct Nodes {
     tepui: PathBuf,
     pub directory: PathBuf,
-    master: Api,
+    /// The addresses of all masters.
+    addresses: Vec<String>,
+    /// The master process of each host that has one.
+    masters: BTreeMap<String, Running>,
+    balancers: Vec<String>,
     /// The agent process of each host.
     agents: BTreeMap<String, Running>,
     others: Vec<Running>,
@@ -70,25 +80,25 @@ impl Nodes {
     pub fn start(tepui: &Path, directory: &Path, cluster: &Cluster) -> io::Result<Nodes> {
         std::fs::create_dir_all(directory.join("tasks"))?;
         let ports = free_ports(2)?;
+        let mut hosts = cluster.site.masters.clone();
+        if hosts.is_empty() {
+            hosts.push("127.0.0.1".into());
+        }
         let mut nodes = Nodes {
             tepui: tepui.into(),
             directory: directory.into(),
-            master: Api(format!("127.0.0.1:{}", ports[0])),
+            addresses: hosts
+                .iter()
+                .map(|host| format!("{host}:{}", ports[0]))
+                .collect(),
+            masters: BTreeMap::new(),
+            balancers: cluster.site.balancers.clone(),
             agents: BTreeMap::new(),
             others: Vec::new(),
         };
-        let timeout = cluster.empty.settings.agent_ping_timeout.as_secs();
-        let mut master = nodes.command(&["master", "--ip=127.0.0.1", "--work_dir=master"]);
-        master.args([
-            format!("--port={}", ports[0]),
-            format!("--masters={}", nodes.master.0),
-            format!("--agent_ping_timeout={timeout}secs"),
-            "--state_dir=state".into(),
-            domain("home"),
-        ]);
-        let holds = cluster.empty.settings.hold_timeout;
-        master.args(holds.map(|timeout| format!("--hold_timeout={}secs", timeout.as_secs())));
-        nodes.spawn(&mut master, "master");
+        for host in &hosts {
+            nodes.start_master(host, ports[0], cluster);
+        }
         for agent in cluster.empty.agents.values() {
             nodes.start_agent(&agent.info)?;
         }
@@ -115,7 +125,39 @@ impl Nodes {
             .stdin(std::fs::File::open(directory.join("secret"))?)
             .output()?;
         nodes.set_roles(&cluster.empty.operator)?;
+        for host in &nodes.balancers {
+            let line = format!(
+                "balancer add {host} --ip={host} --http-port={HTTP_PORT} --https-port=8443 --yes"
+            );
+            let output = nodes.run(&Vec::from_iter(line.split(' ')))?;
+            if !output.status.success() {
+                return Err(io::Error::other(String::from_utf8_lossy(&output.stderr)));
+            }
+        }
         Ok(nodes)
+    }
+
+    fn start_master(&mut self, host: &str, port: u16, cluster: &Cluster) {
+        let settings = &cluster.empty.settings;
+        let timeout = settings.agent_ping_timeout.as_secs();
+        let mut master = self.command(&["master"]);
+        master.args([
+            format!("--ip={host}"),
+            format!("--port={port}"),
+            format!("--masters={}", self.addresses.join(",")),
+            format!("--agent_ping_timeout={timeout}secs"),
+            format!("--work_dir=master-{host}"),
+            format!("--state_dir=state-{host}"),
+            domain("home"),
+        ]);
+        let holds = settings.hold_timeout;
+        master.args(holds.map(|timeout| format!("--hold_timeout={}secs", timeout.as_secs())));
+        let failover = settings.agent_failover_timeout;
+        master
+            .args(failover.map(|time| format!("--agent_failover_timeout={}secs", time.as_secs())));
+        let log = self.directory.join(format!("master-{host}.log"));
+        let process = Running::start(master.stdout(Stdio::null()), &log);
+        self.masters.insert(host.into(), process);
     }
 
     fn set_roles(&self, operator: &OperatorState) -> io::Result<()> {
@@ -156,7 +198,7 @@ impl Nodes {
         let mut command = Command::new(&self.tepui);
         command.args(words).current_dir(&self.directory);
         command
-            .env("TEPUI_MASTER", &self.master.0)
+            .env("TEPUI_MASTER", self.addresses.join(","))
             .stdin(Stdio::null());
         command
     }
@@ -172,18 +214,56 @@ impl Nodes {
     }
 
     pub fn export(&self) -> io::Result<Export> {
-        let response = self.master.get(tepui_export::PATH);
+        let ask = |address: &String| {
+            Client::default()
+                .ask(address, tepui_export::PATH, None)
+                .ok()
+        };
+        let mut responses = self.addresses.iter().filter_map(ask);
+        let response = responses.find(|response| response.status == 200);
+        let response = response.ok_or_else(|| io::Error::other("no master leads"))?;
         let document = serde_json::from_str(&response.text())?;
         tepui_export::file::read(&document).map_err(io::Error::other)
     }
 
-    /// Kills the agent of a host, and the programs of its tasks.
+    /// Whether a request for `domain` succeeds through one of the load balancers.
+    pub fn answers(&self, domain: &str) -> bool {
+        let request = |host: &String| {
+            let mut connection = Connection::open(&format!("{host}:{HTTP_PORT}"), REQUEST_TIMEOUT)?;
+            let head = request_head(domain, "GET", program::PAGE, &[], Some(0));
+            connection.write_all(head.as_bytes())?;
+            connection.response()
+        };
+        let mut responses = self.balancers.iter().filter_map(|host| request(host).ok());
+        responses.any(|response| response.status == 200)
+    }
+
+    /// Kills the master, the agent and the load balancer of a host, and the programs of its tasks.
     pub fn cut_power(&mut self, host: &str) {
+        self.masters.remove(host);
         self.agents.remove(host);
+        self.kill_balancer(host);
         for process in program::processes(&self.directory) {
             if process.host == host {
                 // The process may already have exited.
                 let _ = kill(Pid::from_raw(process.pid), Signal::SIGKILL);
+            }
+        }
+    }
+}
+
+impl Nodes {
+    /// HAProxy outlives its agent. Its arguments name its files, which are below the agent's.
+    fn kill_balancer(&self, host: &str) {
+        let own = format!("{}/", self.directory.join(host).display());
+        for entry in std::fs::read_dir("/proc").into_iter().flatten().flatten() {
+            let words = std::fs::read_to_string(entry.path().join("cmdline")).unwrap_or_default();
+            if words.contains("haproxy")
+                && words.contains(&own)
+                && let Some(Ok(pid)) = entry.file_name().to_str().map(str::parse)
+            {
+                // The process may already have exited.
+                let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
             }
         }
     }
@@ -197,6 +277,9 @@ impl Drop for Nodes {
         }
         for agent in self.agents.values_mut() {
             agent.wait();
+        }
+        for host in &self.balancers {
+            self.kill_balancer(host);
         }
     }
 }

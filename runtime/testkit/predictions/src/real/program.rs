@@ -1,6 +1,7 @@
 //! The program that tasks run when predictions are tested on a real cluster. It records its own
 //! readiness, so that the test's verdict does not depend on what the scheduler reports.
 
+use crate::site::NEEDS;
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::net::TcpListener;
@@ -11,6 +12,9 @@ use tepui_services::PathId;
 
 /// The command of a health check that the agent runs.
 pub const CHECK: &str = "test -e \"$MESOS_SANDBOX/healthy\"";
+
+/// The path that clients request. Unlike a health check, it needs the app's dependency.
+pub const PAGE: &str = "/page";
 
 const STARTS_IN: Duration = Duration::from_secs(1);
 const LOOK_EVERY: Duration = Duration::from_millis(200);
@@ -33,13 +37,18 @@ pub fn serve(directory: &Path, app: &str) -> io::Result<()> {
     let healthy = Path::new("healthy");
     if let Ok(port) = env::var("PORT0") {
         let listener = TcpListener::bind(format!("{host}:{port}"))?;
-        let flag = flag.clone();
+        let (flag, directory) = (flag.clone(), directory.to_owned());
+        let needed = env::var(NEEDS).ok().and_then(|id| PathId::parse(&id).ok());
         thread::spawn(move || {
             for mut stream in listener.incoming().flatten() {
-                let status = if flag.exists() { 500 } else { 200 };
+                let mut request = [0; 1024];
                 // Ignore I/O errors, because the health checker may close the connection at any
                 // time.
-                let _ = stream.read(&mut [0; 1024]);
+                let _ = stream.read(&mut request);
+                let is_page = request.starts_with(format!("GET {PAGE} ").as_bytes());
+                let is_down = |id: &PathId| is_page && !serving(&directory).contains_key(id);
+                let has_failed = flag.exists() || needed.as_ref().is_some_and(is_down);
+                let status = if has_failed { 500 } else { 200 };
                 let _ = write!(stream, "HTTP/1.1 {status} \r\nContent-Length: 0\r\n\r\n");
             }
         });

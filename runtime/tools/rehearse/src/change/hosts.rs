@@ -56,7 +56,10 @@ pub fn any(field: &str, cluster: &Cluster) -> Result<Vec<Hosts>, Failure> {
         .into_iter()
         .map(|(value, machines)| Hosts {
             name: if is_host {
-                value.into()
+                machines
+                    .first()
+                    .map_or(value, |one| &cluster.machines[*one].alias)
+                    .into()
             } else {
                 format!("{field}={value}")
             },

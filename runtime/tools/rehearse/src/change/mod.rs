@@ -126,7 +126,7 @@ impl Change {
 
     /// Whether apps or jobs are changed.
     pub fn deploys(&self) -> bool {
-        !self.orders.after.is_empty() || self.orders.job.is_some()
+        !self.orders.after.is_empty() || !self.orders.jobs.is_empty()
     }
 
     /// Whether agents are drained or lost.

@@ -30,8 +30,8 @@ pub struct Orders {
     pub definitions: Vec<Change>,
     pub scale: Vec<(String, u32)>,
     pub restart: Vec<String>,
-    /// The changed job, with its command and variables removed.
-    pub job: Option<Job>,
+    /// The changed jobs, with their commands and variables removed.
+    pub jobs: Vec<Job>,
     /// The definition of each changed app after the change, with its desired number of instances.
     /// That number is 0 for a removed app.
     pub after: BTreeMap<String, App>,
@@ -40,6 +40,8 @@ pub struct Orders {
     pub new_versions: BTreeSet<String>,
     /// The changed apps that another deployment locks.
     pub locked: BTreeSet<String>,
+    /// The changed apps whose rolling update stays paused.
+    pub paused: BTreeSet<String>,
     /// If the change would exceed the scheduler's limit on deployments in progress, this is that
     /// limit.
     pub exceeds_deployments: Option<usize>,
@@ -89,7 +91,9 @@ impl Orders {
             orders: Orders::default(),
         };
         if let Some((path, file)) = flags.file.as_ref().zip(file) {
-            for definition in definitions(file) {
+            let mut all = definitions(file).to_vec();
+            let later = tepui_formats::stage_moves(&mut all, &|address| cluster.publisher(address));
+            for definition in all.iter().chain(later.iter().map(|one| &one.definition)) {
                 let defined = planner.define(definition);
                 defined.map_err(|why| Failure::usage(format!("{}: {why}", path.display())))?;
             }
@@ -107,6 +111,20 @@ impl Orders {
             planner.orders.locked.clear();
         }
         Ok(planner.orders)
+    }
+
+    /// The requests to the scheduler of apps.
+    pub fn requests(&self) -> Option<Vec<Change>> {
+        let mut requests = self.definitions.clone();
+        for id in &self.restart {
+            requests.push(Change::Restart(PathId::parse(id).ok()?));
+        }
+        for (id, count) in &self.scale {
+            let apps = vec![(PathId::parse(id).ok()?, AppChange::Scale(*count))];
+            let mode = Mode::Update;
+            requests.push(Change::Apps { apps, mode });
+        }
+        Some(requests)
     }
 
     /// The same requests, with the restart of one app converted to an editable definition.
@@ -205,6 +223,7 @@ impl Planner<'_> {
             let current = self.cluster.apps.get(&id);
             if current.is_some_and(|service| service.view.deployment.is_some()) {
                 orders.locked.insert(id.clone());
+                orders.paused.extend(changed.is_paused.then(|| id.clone()));
             }
             match (&difference.before, &difference.after) {
                 (Some(before), None) => {
@@ -273,12 +292,11 @@ impl Planner<'_> {
         if let Some(jobs) = self.cluster.framework_of_jobs().and_then(Framework::jobs)
             && !self.cluster.export.gaps.contains(&Gap::HiddenJobs)
         {
-            (jobs.check_parents(&job, &[])).map_err(|error| error.to_string())?;
+            (jobs.check_parents(&job, &self.orders.jobs)).map_err(|error| error.to_string())?;
         }
-        match self.orders.job.replace(tepui_export::without_program(&job)) {
-            Some(_) => Err("a rehearsal has at most one job: put the others in other files".into()),
-            None => Ok(()),
-        }
+        self.orders.jobs.retain(|earlier| earlier.name != job.name);
+        self.orders.jobs.push(tepui_export::without_program(&job));
+        Ok(())
     }
 
     fn restart(&mut self, app: &App, is_broken: bool) -> Result<(), String> {

@@ -283,6 +283,7 @@ impl Adoption<'_> {
                 is_preempted: false,
                 group: None,
                 mounts: Vec::new(),
+                grace: std::time::Duration::ZERO,
             });
             let status = running(&task);
             self.event(&Event::Update { status });

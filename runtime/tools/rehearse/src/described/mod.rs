@@ -224,6 +224,7 @@ fn add_work(
                 is_preempted: false,
                 group: None,
                 mounts: Vec::new(),
+                grace: std::time::Duration::ZERO,
             });
         }
     }

@@ -64,6 +64,7 @@ fn amounts(text: &str) -> Quantities {
 /// Holds 3 CPUs of the second agent for Spark.
 fn add_hold(export: &mut Export) {
     export.claims.push(Claim {
+        gathering: [].into(),
         framework_id: export.frameworks[1].info.id.clone(),
         name: "request".into(),
         role: batch_role(),

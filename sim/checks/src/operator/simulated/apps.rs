@@ -59,14 +59,14 @@ pub fn definition(build: &Build) -> App {
         }
         Workload::Daemon => app.every_agent = true,
         Workload::Database => {
-            add_volume(&mut app, build);
+            give_volume(&mut app, build.volume_size.into());
             app.health_checks = vec![health_check()];
             app.rollout.deadline = Some(Duration::from_secs(15));
             app.rollout.auto_revert = true;
         }
-        Workload::Pair => add_volume(&mut app, build),
+        Workload::Pair => give_volume(&mut app, build.volume_size.into()),
         Workload::Pod => {
-            add_volume(&mut app, build);
+            give_volume(&mut app, build.volume_size.into());
             make_pod(&mut app);
         }
     }
@@ -119,9 +119,9 @@ fn health_check() -> HealthCheck {
     }
 }
 
-fn add_volume(app: &mut App, build: &Build) {
+pub(in crate::operator) fn give_volume(app: &mut App, size_mib: u64) {
     let space = PersistentVolume {
-        size_mib: build.volume_size.into(),
+        size_mib,
         ..PersistentVolume::default()
     };
     app.container = Some(Container {

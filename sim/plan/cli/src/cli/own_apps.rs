@@ -5,6 +5,7 @@ use crate::report::Headline;
 use crate::report::words::{count, first_of};
 use std::collections::BTreeMap;
 use std::process::ExitCode;
+use tepui_capacity::impact::{Finding, Impact};
 use tepui_capacity::{Capacity, Cause, Outage, Preempted, STEPS_DEFAULT, Shortfall, Uncertainty};
 use tepui_core::ids::AgentId;
 use tepui_export::Gap;
@@ -17,6 +18,8 @@ use tepui_what_if::Changes;
 const STEPS_MAX: u64 = 4 * STEPS_DEFAULT;
 /// The maximum number of apps to name in the first line of the answer.
 const NAMED_MAX: usize = 3;
+/// The maximum number of notes about domains and data.
+const CONSEQUENCES_MAX: usize = 10;
 
 /// In a larger cluster, the tasks that would be preempted are not named, because that takes a pass
 /// over all agents for each loss.
@@ -28,6 +31,10 @@ struct OwnApps {
     /// that then lack instances.
     worst: Option<(String, Vec<Shortfall>)>,
     failed: usize,
+    /// The first loss that takes the leader or the last load balancer, and sentences about that.
+    fatal: Option<(String, String)>,
+    /// Further consequences of the loss in `worst`, or of the only loss.
+    consequences: Vec<String>,
     /// The loss for which the most tasks are preempted, and these tasks.
     preempted: Option<(String, Vec<Preempted>)>,
     /// Whether tasks may be preempted without being in `preempted`.
@@ -129,6 +136,8 @@ impl OwnApps {
         let mut own = OwnApps {
             worst: None,
             failed: 0,
+            fatal: None,
+            consequences: Vec::new(),
             preempted: None,
             omits_victims,
             uncertainty: None,
@@ -150,10 +159,13 @@ impl OwnApps {
                 .flat_map(|one| &domains[*one].1)
                 .chain(&always)
                 .filter_map(|one| AgentId::new(&machines[*one].name).ok());
-            let verdict = capacity.outage(&Vec::from_iter(lost), Outage::Loss);
+            let lost = Vec::from_iter(lost);
+            let verdict = capacity.outage(&lost, Outage::Loss);
+            let impact = capacity.impact(&lost, Outage::Loss, &verdict);
             let names = chosen.iter().map(|one| domains[*one].0.clone());
             let name = Vec::from_iter(names.chain(named.clone())).join(" and ");
-            own.add(name, verdict);
+            own.add(name.clone(), verdict);
+            own.add_impact(name, &impact);
             if !next_combination(&mut chosen, domains.len()) {
                 return Ok(Some(own));
             }
@@ -188,10 +200,37 @@ impl OwnApps {
         }
     }
 
+    fn add_impact(&mut self, loss: String, impact: &Impact) {
+        let is_worst = self.worst.as_ref().is_some_and(|(name, _)| *name == loss);
+        let is_first_fatal = self.fatal.is_none() && impact.takes_infrastructure();
+        if !is_worst && !is_first_fatal && loss != self.name {
+            return;
+        }
+        let (fatal, others): (Vec<_>, Vec<_>) =
+            impact.findings().into_iter().partition(Finding::is_fatal);
+        if is_first_fatal || self.fatal.is_none() {
+            let texts = others
+                .into_iter()
+                .take(CONSEQUENCES_MAX)
+                .map(|one| one.text);
+            self.consequences = texts.collect();
+        }
+        if is_first_fatal {
+            let texts = Vec::from_iter(fatal.into_iter().map(|one| one.text));
+            self.fatal = Some((loss, texts.join(" ")));
+        }
+    }
+
     /// Corrects the simulation's headline with the result for the apps, and returns the combined
     /// verdict.
     fn amend(&self, headline: &mut Headline, simulated: Verdict) -> Verdict {
         let has_failed = simulated == Verdict::DoesNotSurvive;
+        headline.notes.extend(self.consequences.iter().cloned());
+        if let Some((loss, text)) = &self.fatal {
+            headline.verdict = format!("The cluster does not survive the loss of {loss}. {text}");
+            headline.next.clear();
+            return Verdict::DoesNotSurvive;
+        }
         let verdict = if let Some((loss, shortfalls)) = &self.worst {
             headline.verdict = self.failure(loss, shortfalls);
             Verdict::DoesNotSurvive

@@ -1,5 +1,6 @@
 //! Claims, on a cluster with a framework in the role `batch` and one in the role `web`.
 
+mod apps;
 mod groups;
 mod holds;
 mod limits;

@@ -43,6 +43,8 @@ struct Shared {
     changes: Changes,
     timeline: Timeline,
     reserve: Watch,
+    problems: super::problems::Latest,
+    notifications: crate::notify::Shared,
     refusals: Refusals,
     cluster: RwLock<Option<Cluster>>,
     /// When the mirror was last used. `None` while it is empty.
@@ -107,6 +109,23 @@ impl Mirror {
     /// The state of the failover capacity checks.
     pub(super) fn reserve(&self) -> &Watch {
         &self.0.reserve
+    }
+
+    /// The latest check of all conditions.
+    pub(super) fn problems(&self) -> &super::problems::Latest {
+        &self.0.problems
+    }
+
+    /// What this master has not stored about notifications.
+    pub(crate) fn notifications(&self) -> &crate::notify::Shared {
+        &self.0.notifications
+    }
+
+    /// Shows these notes about notifications in the overview.
+    pub fn set_notify_notes(&self, notes: Vec<tepui_api::faults::Fault>) {
+        if self.read(|cluster| cluster.notify_notes != notes) == Some(true) {
+            self.write(|cluster| cluster.notify_notes = notes);
+        }
     }
 
     /// Subscribes to the mirror's updates.

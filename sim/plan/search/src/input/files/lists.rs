@@ -362,6 +362,7 @@ impl Table {
                 capacity,
                 attributes,
                 hostname: self.text(row, 9).to_owned(),
+                alias: String::new(),
                 price_milli: self.read_cell(row, 10, |text| match text {
                     "" => Ok(None),
                     price => cells::price(&self.plain(cells::without_currency(price))?)

@@ -33,6 +33,7 @@ pub fn claim(view: &ClaimView, strings: &mut Interner) -> Claim {
         agents,
         victims: victims.collect(),
         victim_count: view.status.victims,
+        waits_for_guarantees: view.status.waits_for_guarantees,
     }
 }
 

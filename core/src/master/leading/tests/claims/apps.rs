@@ -1,0 +1,114 @@
+//! What the claims of apps may take from other work.
+
+use super::super::operator::{quota, update};
+use super::*;
+
+/// Makes `framework`, at the connection `from`, a scheduler of apps.
+fn run_apps(cluster: &mut Cluster, from: u64, id: &FrameworkId, name: &str) {
+    let mut info = in_role(name);
+    info.id = Some(id.clone());
+    info.capabilities.long_running = true;
+    let call = Call::UpdateFramework {
+        framework: Arc::new(info),
+        suppressed_roles: [role(name)].into(),
+    };
+    assert_eq!(cluster.harness.ask(from, call), Ok(()));
+}
+
+fn of_batch(name: &str, amounts: &str) -> Claim {
+    Claim {
+        role: role("batch"),
+        ..claim(name, amounts)
+    }
+}
+
+#[test]
+fn an_app_takes_idle_held_capacity_where_the_gang_still_fits() {
+    for hold_timeout in [None, Some(300)] {
+        let mut cluster = Cluster::new(&config(hold_timeout), &[&[2], &[2]]);
+        let web = cluster.web.clone();
+        run_apps(&mut cluster, WEB, &web, "web");
+        let held = |name, amounts, agent: usize| Claim {
+            only: Vec::from([cluster.agents[agent].clone()]),
+            hold_for: Some(Duration::from_secs(6 * 3_600)),
+            ..of_batch(name, amounts)
+        };
+        let gangs = [held("whole", "cpus:4", 0), held("most", "cpus:3", 1)];
+        cluster.claim(BATCH, &gangs);
+        cluster.decline(BATCH);
+        assert_eq!(cluster.held_cpus(), [2, 2]);
+        cluster.claim(WEB, &[claim("/shop", "cpus:1")]);
+        assert_eq!(cluster.state("/shop"), ClaimState::Ready);
+        let offers = cluster.offers(&web);
+        let agents = Vec::from_iter(offers.iter().map(|offer| &offer.agent_id));
+        assert_eq!(agents, [&cluster.agents[1]]);
+    }
+}
+
+#[test]
+fn what_the_task_of_an_app_frees_waits_for_its_replacement_only() {
+    for is_replaced in [true, false] {
+        let mut cluster = Cluster::new(&config(Some(300)), &[&[2, 2]]);
+        let apps = cluster.batch.clone();
+        run_apps(&mut cluster, BATCH, &apps, "batch");
+        cluster.claim(WEB, &[claim("submission 1", "cpus:2")]);
+        cluster.end("a0", TaskState::Failed);
+        let mut replacement = Claim {
+            replaces: cluster.agents.clone(),
+            is_dormant: true,
+            ..of_batch("/shop", "cpus:2")
+        };
+        if !is_replaced {
+            cluster.wait(2);
+            assert_eq!(cluster.state("submission 1"), ClaimState::Ready);
+            continue;
+        }
+        cluster.claim(BATCH, core::slice::from_ref(&replacement));
+        cluster.wait(60);
+        assert_eq!(cluster.offered_cpus(&cluster.web).iter().sum::<i64>(), 0);
+        replacement.is_dormant = false;
+        cluster.claim(BATCH, &[replacement]);
+        assert_eq!(cluster.offered_cpus(&apps), [2]);
+    }
+}
+
+/// Three empty agents, of whose 12 CPUs another role is guaranteed `guaranteed`.
+fn beside_a_guarantee(guaranteed: u32) -> Cluster {
+    let mut cluster = Cluster::new(&config(Some(300)), &[&[], &[], &[]]);
+    let guarantee = alloc::format!("cpus:{guaranteed}");
+    let request = update(&[quota("db", &guarantee, "")], false);
+    assert_eq!(cluster.harness.operator(request), DONE);
+    cluster
+}
+
+#[test]
+fn an_open_offer_and_a_hold_do_not_both_use_what_a_guarantee_leaves() {
+    for guaranteed in [9, 10, 11] {
+        for avoided in 0..3 {
+            let mut cluster = beside_a_guarantee(guaranteed);
+            cluster
+                .harness
+                .call(WEB, Call::Revive { roles: Vec::new() });
+            cluster.wait(1);
+            let instances = Claim {
+                count: 3,
+                avoid: Vec::from([cluster.agents[avoided].clone()]),
+                ..claim("/shop", "cpus:1")
+            };
+            cluster.claim(WEB, &[instances]);
+            let offered = cluster.offered_cpus(&cluster.web);
+            let taken: i64 = offered.iter().chain(&cluster.held_cpus()).sum();
+            assert_eq!(taken, i64::from(12 - guaranteed), "{guaranteed} {avoided}");
+        }
+    }
+}
+
+#[test]
+fn a_claim_learns_that_guarantees_keep_the_free_capacity() {
+    for (guaranteed, amounts, is_kept) in [(11, "cpus:2", true), (4, "cpus:5", false)] {
+        let mut cluster = beside_a_guarantee(guaranteed);
+        cluster.claim(WEB, &[claim("/shop", amounts)]);
+        let view = &cluster.harness.leading.snapshot().claims[0];
+        assert_eq!(view.status.waits_for_guarantees, is_kept);
+    }
+}
