@@ -8,7 +8,7 @@ use std::fmt;
 use tepui_core::ids::AgentId;
 use tepui_core::scheduler::replicated::{Replicated, Step};
 use tepui_core::time::Now;
-use tepui_export::Export;
+use tepui_export::{Export, Framework};
 use tepui_services::{AppView, Error, Outcome, PathId, Reply, Request, Services};
 
 /// The actual outcome of a change.
@@ -157,6 +157,20 @@ impl State {
             && !tasks.any(|task| is_there(&task.agent_id) && self.export.answers(&task.agent_id))
     }
 
+    /// Whether each enabled job that needs GPUs has an open agent with that many.
+    fn can_run_all_gpu_jobs(&self) -> bool {
+        let export = &self.export;
+        let open = export
+            .agents
+            .iter()
+            .filter(|(id, _)| export.takes_tasks(id));
+        let gpus = open.map(|(_, agent)| agent.info.resources.scalar("gpus").milli());
+        let most = gpus.max().unwrap_or(0);
+        let schedulers = export.frameworks.iter().filter_map(Framework::jobs);
+        let mut jobs = schedulers.flat_map(|all| &all.definitions);
+        jobs.all(|job| job.disabled || i64::from(job.gpus) * 1000 <= most)
+    }
+
     /// How many instances a changed app should have.
     fn wanted(&self, view: &AppView) -> u64 {
         if view.definition.app.is_step() {
@@ -190,6 +204,9 @@ impl State {
             if !tasks.any(|task| task.name.ends_with(JOB)) {
                 return Truth::NotDone("the job waits".into());
             }
+        }
+        if !self.can_run_all_gpu_jobs() && before.can_run_all_gpu_jobs() {
+            return Truth::NotDone("a job has lost its only host with GPUs".into());
         }
         let mut truth = Truth::Well;
         for view in self.services.apps(&PathId::root()) {

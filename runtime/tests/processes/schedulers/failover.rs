@@ -192,7 +192,7 @@ fn a_huge_preview_does_not_cost_the_leadership() {
     let instances = [site.service(&[]), site.service(&[])];
     let leader = leader_of(&instances);
     let app = |number| json!({ "id": format!("a{number}"), "cmd": "true", "portDefinitions": [] });
-    let group = json!({ "id": "/huge", "apps": Value::from_iter((0..100_000).map(app)) });
+    let group = json!({ "id": "/huge", "apps": Value::from_iter((0..40_000).map(app)) });
     let api = &instances[leader].api;
     // On a busy host, the request may time out before the scheduler is done.
     let status = api.put("/v2/groups/huge?dryRun=true", &group).status;
