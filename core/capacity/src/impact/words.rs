@@ -84,7 +84,7 @@ const WARNINGS_MAX: usize = 10;
 const PLACE_COMMAND: &str = "`tepui backups enable`";
 
 impl Stop {
-    /// Names the `dependents` of an app and their domains in a sentence; `None` if there are none.
+    /// A sentence such as "/web and shop.example depend on /db.", or `None` without `dependents`.
     #[must_use]
     pub fn dependents_in_words(id: &str, dependents: &[Stop]) -> Option<String> {
         if dependents.is_empty() {

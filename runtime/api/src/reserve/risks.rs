@@ -48,7 +48,7 @@ pub struct RiskRow {
     /// The apps that stop serving.
     pub stops: Vec<StopRow>,
     pub data: Vec<LostDataRow>,
-    /// All consequences in words. Empty if there are none.
+    /// What the loss would do, as sentences for people to read.
     pub findings: Vec<FindingRow>,
 }
 
