@@ -18,6 +18,8 @@ use std::time::{Duration, Instant};
 /// How long a script may run. The script's own timeout is shorter.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(300);
 
+const RUNS_MAX: usize = 5;
+
 struct Clients {
     python: OsString,
     scripts: PathBuf,
@@ -44,11 +46,25 @@ impl Clients {
         command
     }
 
+    /// Runs a script to its end, with its log in the file `log`. Returns its exit status, its
+    /// output and the log. A run that [`has_lost_its_race`] is repeated.
+    fn run(&self, script: &str, master: &str, log: &Path) -> (ExitStatus, String, String) {
+        let run = || {
+            let mut command = self.command(&self.scripts.join(script), master);
+            let file = std::fs::File::create(log).unwrap();
+            let (status, said) = ended(command.stderr(file).spawn().unwrap());
+            (status, said, std::fs::read_to_string(log).unwrap())
+        };
+        let mut runs = std::iter::repeat_with(run).take(RUNS_MAX - 1);
+        let valid = runs.find(|(_, _, log)| !has_lost_its_race(log));
+        valid.unwrap_or_else(run)
+    }
+
     /// Runs a script to its end. It must succeed.
     fn pass(&self, script: &str, master: &str) {
-        let mut command = self.command(&self.scripts.join(script), master);
-        let (status, said) = ended(command.spawn().unwrap());
-        assert!(status.success(), "{script}: {status}\n{said}");
+        let directory = Directory::new();
+        let (status, said, log) = self.run(script, master, &directory.path().join("log"));
+        assert!(status.success(), "{script}: {status}\n{said}\n{log}");
     }
 
     /// Like [`Clients::pass`], but `master` redirects clients to the leader, and the script's log
@@ -57,10 +73,7 @@ impl Clients {
     /// it to retry, and two for a redirect (the old connection, and a second one that it opens to
     /// the same master before following the redirect). No other disconnections are allowed.
     fn pass_sent_on(&self, script: &str, master: &str, log: &Path) {
-        let mut command = self.command(&self.scripts.join(script), master);
-        let file = std::fs::File::create(log).unwrap();
-        let (status, said) = ended(command.stderr(file).spawn().unwrap());
-        let log = std::fs::read_to_string(log).unwrap();
+        let (status, said, log) = self.run(script, master, log);
         let sent_on = log.matches("Try to redirect to new master").count();
         let waited = log.matches("Master is not available, retry").count();
         let mut failed = log.lines().filter_map(|line| line.split_once("] FAIL "));
@@ -76,6 +89,17 @@ impl Clients {
             "{script}: {status}\n{said}\n{log}"
         );
     }
+}
+
+/// `pymesos_failover.py` kills its first scheduler before that has acknowledged its last update, so
+/// the agent repeats that update for the second one. The script takes each task's latest update for
+/// the answer to its reconciliation, and fails if the repetition has arrived after that answer.
+fn has_lost_its_race(log: &str) -> bool {
+    let mut failed = log.lines().filter_map(|line| line.split_once("] FAIL "));
+    let is_race = |(_, check): (&str, &str)| {
+        check.starts_with("reconciled updates:") && check.contains("'SOURCE_EXECUTOR'")
+    };
+    failed.next().is_some_and(is_race) && failed.next().is_none()
 }
 
 /// Waits for a script to exit, and kills it after `SCRIPT_TIMEOUT`. Returns its exit status and its
