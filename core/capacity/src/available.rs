@@ -55,6 +55,9 @@ pub struct Available<'a> {
     pub usage: Usage,
     /// The preempted tasks: the index of an agent, and an index into its stoppable tasks.
     pub preempted: BTreeSet<(usize, usize)>,
+    /// If set, claims fill one agent after the other, in a random order with this seed. The
+    /// master's own choice of victims depends on when each claim arrives.
+    pub victim_order: Option<u64>,
     /// See [`Self::without_yielding`].
     is_without_yielding: bool,
     /// The minimum sizes of an offer. An offer is sent only if it reaches at least one of these
@@ -74,6 +77,7 @@ impl<'a> Available<'a> {
             vacated: BTreeSet::new(),
             usage: agents.usage.clone(),
             preempted: BTreeSet::new(),
+            victim_order: None,
             is_without_yielding: false,
             least: Options::default().min_allocatable,
             new_volumes: VolumeCounts::new(),

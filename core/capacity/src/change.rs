@@ -208,7 +208,12 @@ impl<'a> Capacity<'a> {
         Ok(Rc::new(volumes))
     }
 
-    fn plan(&mut self, id: &FrameworkId, change: &Change, force: bool) -> Result<Changed, Error> {
+    pub(crate) fn plan(
+        &mut self,
+        id: &FrameworkId,
+        change: &Change,
+        force: bool,
+    ) -> Result<Changed, Error> {
         let services = self
             .schedulers
             .get_mut(id)
@@ -420,7 +425,7 @@ impl<'a> Capacity<'a> {
         let mut hidden = Resources::EMPTY;
         // Tasks that are already waiting do not fit into the current free capacity, but they
         // compete for the resources that killed tasks release.
-        if subjects.iter().any(Progress::has_kills) {
+        if self.frees_for_others(&subjects) {
             hidden = self.waiting_before(&subjects).clone();
         }
         let verdict = self.decide(Question {

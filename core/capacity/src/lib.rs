@@ -201,9 +201,11 @@ impl<'a> Capacity<'a> {
     }
 
     /// Allows the verdict [`Verdict::Fits`] even if tasks must be preempted. That is much faster,
-    /// because choosing them takes a pass over all agents.
+    /// because choosing them takes a pass over all agents. It has no effect if the victims may be
+    /// apps, because [`Self::impact`] must then know about them.
     pub fn skip_victims(&mut self) {
-        self.names_victims = false;
+        let may_stop_apps = self.preemptible_apps().next().is_some();
+        self.names_victims = may_stop_apps;
     }
 
     /// Whether the budget is spent, so that all further predictions return

@@ -116,9 +116,17 @@ impl Capacity<'_> {
         agents.networks.of_instances(agents.export, &joining)
     }
 
+    /// Whether waiting work can take what the kills of `subjects` free.
+    pub(crate) fn frees_for_others(&self, subjects: &[Progress]) -> bool {
+        match subjects {
+            [only] => only.has_kills() && !only.gets_back_its_own(&self.agents),
+            all => all.iter().any(Progress::has_kills),
+        }
+    }
+
     pub(crate) fn others<'q>(&'q self, question: &Question<'_>) -> Vec<&'q Progress> {
-        let mut all = question.subjects.iter().chain(&self.advancing);
-        let frees_resources = all.any(Progress::has_kills);
+        let frees_resources = self.frees_for_others(&question.subjects)
+            || self.advancing.iter().any(Progress::has_kills);
         // A stuck app can advance only if kills free resources, or if the app's role gets more
         // quota. An outage frees no resources, but it does free quota.
         let may_advance = |one: &&Progress| frees_resources || self.frees_quota(question, one);
@@ -368,6 +376,12 @@ impl Trial<'_, '_> {
         if matches!(order.arrival, Arrival::Singly(seed) if seed % 2 == 1) && !others.is_empty() {
             subjects.iter_mut().for_each(Progress::reverse_kills);
         }
+        if let Arrival::Singly(seed) = order.arrival
+            && seed >= SINGLY / 2
+            && subjects.len() > 1
+        {
+            available.victim_order = Some(seed);
+        }
         let mut result = Ok(());
         for step in subjects.chunk_by_mut(|one, next| one.step == next.step) {
             if order.is_sequential {
@@ -385,7 +399,15 @@ impl Trial<'_, '_> {
             }
         }
         others.into_iter().chain(subjects).for_each(Progress::end);
-        result.map(|()| available.victims())
+        // The master would not choose these victims if it had all claims at once.
+        let is_likely = available.victim_order.is_none();
+        result.map(|()| {
+            if is_likely {
+                available.victims()
+            } else {
+                Vec::new()
+            }
+        })
     }
 }
 

@@ -19,6 +19,7 @@ use tepui_core::placement::{
     reduced, set_limit, slack,
 };
 use tepui_core::resources::{Quantities, Resources, Role, Value};
+use tepui_core::rng::SplitMix64;
 use tepui_export::{Export, Framework, Gap, Task};
 use tepui_workload::{Agent, ClaimRank, ClaimTerms};
 
@@ -137,7 +138,7 @@ impl Work {
     }
 
     /// Whether this work may take what the claims of others have only gathered.
-    fn takes_idle_holds(&self) -> bool {
+    pub fn takes_idle_holds(&self) -> bool {
         self.is_app && !self.is_claim_paused && self.needs.claimed_amounts().is_some()
     }
 
@@ -262,8 +263,21 @@ impl<'a> Available<'a> {
 
     /// Does what the master does for a claim, and launches the tasks that then fit.
     fn serve(&mut self, work: &Work, claim: &Claim) -> Vec<Arc<Agent>> {
-        let all = 0..self.agents.all.len();
-        let agents = Vec::from_iter(all.filter(|one| self.suits_claim(*one, work, claim)));
+        let count = self.agents.all.len();
+        let order = match self.victim_order {
+            Some(seed) => SplitMix64::new(seed).shuffled(count),
+            None => (0..count).collect(),
+        };
+        let suitable = order.into_iter();
+        let agents = Vec::from_iter(suitable.filter(|one| self.suits_claim(*one, work, claim)));
+        if self.victim_order.is_none() {
+            return self.serve_on(&agents, work, claim);
+        }
+        let mut each = agents.chunks(1).map(|one| self.serve_on(one, work, claim));
+        each.find(|placed| !placed.is_empty()).unwrap_or_default()
+    }
+
+    fn serve_on(&mut self, agents: &[usize], work: &Work, claim: &Claim) -> Vec<Arc<Agent>> {
         let site = |agent: &usize| {
             let usable = self.free(*agent).filter(|item| {
                 let is_unreserved = item.kind.reservations.is_empty();

@@ -1,6 +1,7 @@
 //! Simulates the kills and launches of one app, for one possible order of placements. The
 //! simulation takes the scheduler's steps, but assumes that each task starts and stops instantly.
 
+use crate::agents::Agents;
 use crate::available::{Arrival, Available};
 use crate::work::{Instance, Work};
 use crate::{Cause, Shortfall};
@@ -10,6 +11,8 @@ use alloc::rc::Rc;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use tepui_core::model::REPLACED_MAX;
+use tepui_core::resources::Resource;
 use tepui_services::placement::Reservation;
 use tepui_services::placement::step::{Counts, Group, Hold, Limits, Step, Tally, next_step};
 use tepui_workload::{Agent, Needs};
@@ -98,6 +101,35 @@ impl Progress {
 
     pub fn has_kills(&self) -> bool {
         !self.old.is_empty() || !self.surplus.is_empty()
+    }
+
+    /// Whether each new task can take the place of an old one, which the master keeps for it.
+    pub fn gets_back_its_own(&self, agents: &Agents<'_>) -> bool {
+        let work = &self.work;
+        let Some(amounts) = work.needs.claimed_amounts() else {
+            return false;
+        };
+        let is_reusable = |instance: &Instance| {
+            let used = agents.used_by(&work.framework_id, &instance.task.id);
+            let is_enough = used.is_some_and(|used| {
+                let is_own = |item: &Resource| {
+                    item.kind.reservations.is_empty()
+                        && item.kind.allocation.as_ref() == Some(&work.role)
+                };
+                used.iter().all(is_own) && used.quantities().contains(&amounts)
+            });
+            let host = &agents.all[instance.agent];
+            let is_suitable = host.is_open && !host.excludes_claims && !instance.task.is_misplaced;
+            is_enough && is_suitable && instance.is_counted
+        };
+        work.takes_idle_holds()
+            && !work.has_volumes()
+            && !work.has_groups
+            && !self.has_moves
+            && self.surplus.is_empty()
+            && self.old.len() == self.missing()
+            && self.old.len() <= REPLACED_MAX
+            && (self.old.iter()).all(|index| is_reusable(&work.instances[*index]))
     }
 
     pub fn is_settled(&self) -> bool {

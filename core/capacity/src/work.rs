@@ -505,6 +505,7 @@ impl Work {
                 // reserved or only unreserved resources.
                 Gap::SchedulerSettings(name) => {
                     *name == self.name.scheduler
+                        && self.is_app
                         && agents.has_reservations
                         && self.needs.accepted_roles.is_empty()
                 }

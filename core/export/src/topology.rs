@@ -13,6 +13,7 @@ use tepui_core::model::{AgentInfo, HostRef, MasterInfo};
 use tepui_core::scheduler::replicated::Entries;
 use tepui_core::time::Wall;
 use tepui_core::wire::DecodeError;
+use tepui_services::export::RegisteredBalancer;
 use tepui_services::{PathId, export};
 
 /// What a host has besides its tasks and volumes.
@@ -135,7 +136,8 @@ impl Export {
         viewer: &dyn Viewer,
     ) -> Result<(), DecodeError> {
         let mut balancers = Vec::new();
-        let mut others = BTreeMap::from_iter(export::registered_balancers(entries));
+        let registered = export::registered_balancers(entries);
+        let mut others = BTreeMap::from_iter(registered.map(|one| (one.host, one)));
         for (host, settings) in export::host_services(entries)?.balancers {
             let has_registered = others.remove(settings.hostname.as_str()).is_some();
             let agents = self.reachable_agents(&|info| match &host {
@@ -149,7 +151,9 @@ impl Export {
                 agents,
             });
         }
-        for (host, ip) in others {
+        for RegisteredBalancer { host, ip, .. } in
+            others.into_values().filter(|one| !one.is_of_agent)
+        {
             // A load balancer reports the kernel's name, which may lack the domain.
             let agents = self.reachable_agents(&|info| {
                 let rest = info.hostname.strip_prefix(host);

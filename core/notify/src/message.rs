@@ -28,6 +28,8 @@ pub struct Problem {
     pub is_critical: bool,
     /// How many objects are affected. A problem that grows is announced again.
     pub size: u64,
+    /// The names of some affected hosts. A problem is announced again if another one is among them.
+    pub hosts: Vec<String>,
     /// One sentence.
     pub text: String,
 }

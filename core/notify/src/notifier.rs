@@ -288,16 +288,16 @@ impl Notifier {
     /// Records a message that a master has sent without a leader, so that its end is announced too.
     pub fn add_sent_message(&mut self, message: Message) {
         let previous = self.last_number;
+        let receivers = self.receivers.iter();
+        let are_current = Vec::from_iter(receivers.map(|one| self.undelivered(one).is_none()));
         self.add_message(Message {
             number: previous + 1,
             ..message
         });
-        for receiver in self
-            .receivers
-            .iter_mut()
-            .filter(|one| one.delivered == previous)
-        {
-            receiver.delivered = previous + 1;
+        for (receiver, is_current) in self.receivers.iter_mut().zip(are_current) {
+            if is_current {
+                receiver.delivered = previous + 1;
+            }
         }
     }
 

@@ -33,6 +33,7 @@ fn problem(condition: &str, subject: &str, is_critical: bool) -> Problem {
         subject: subject.into(),
         is_critical,
         size: 1,
+        hosts: Vec::new(),
         text: format!("{condition} {subject}").trim().into(),
     }
 }
@@ -282,4 +283,31 @@ fn only_a_count_of_further_problems_hides_an_end() {
             ends
         );
     }
+}
+
+#[test]
+fn another_host_that_fails_is_announced_although_the_count_is_the_same() {
+    let mut leader = Leader::new();
+    for host in ["h2", "h3"] {
+        let away = Problem {
+            hosts: vec![host.into()],
+            text: host.into(),
+            ..problem("agents_away", "", true)
+        };
+        assert_eq!(leader.see(&[away], 30), [format!("CRITICAL: {host}")]);
+    }
+}
+
+#[test]
+fn a_message_without_a_leader_is_not_repeated_after_skipped_warnings() {
+    let mut leader = Leader::default();
+    leader.apply(add("chat", true));
+    leader.see(&[problem("app_short", "web", false)], 100);
+    let (now, lost) = (leader.now().wall, problem("no_leader", "", true));
+    let sent = Watch::without_leader(&leader.notifier, lost, now, now).unwrap();
+    leader.notifier.add_sent_message(sent);
+    assert_eq!(
+        leader.notifier.undelivered(&leader.notifier.receivers[0]),
+        None
+    );
 }

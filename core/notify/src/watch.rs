@@ -7,6 +7,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 use tepui_core::time::{Now, Time, Wall, doubled};
+use tepui_core::words::cut;
 
 /// How long a critical problem must last, so that the restart of a component causes no message.
 /// Two messages are at least this far apart.
@@ -21,6 +22,8 @@ const RETRY_MAX: Duration = Duration::from_secs(5 * 60);
 const OPEN_MAX: usize = 200;
 const TEXT_BYTES_MAX: usize = 700;
 const SUBJECT_BYTES_MAX: usize = 300;
+const HOSTS_MAX: usize = 8;
+const HOST_BYTES_MAX: usize = 100;
 
 /// The result of one check of the cluster.
 #[derive(Clone, Debug, Default)]
@@ -38,6 +41,10 @@ impl Findings {
             let mut problem = problem.clone();
             cut(&mut problem.text, TEXT_BYTES_MAX);
             cut(&mut problem.subject, SUBJECT_BYTES_MAX);
+            problem.hosts.truncate(HOSTS_MAX);
+            for host in &mut problem.hosts {
+                cut(host, HOST_BYTES_MAX);
+            }
             match all.get_mut(&problem.key()) {
                 Some(first) => {
                     first.size += problem.size;
@@ -60,14 +67,6 @@ impl Findings {
         };
         self.unchecked.contains(&problem.condition) || self.problems.iter().any(hides)
     }
-}
-
-fn cut(text: &mut String, bytes_max: usize) {
-    let mut length = text.len().min(bytes_max);
-    while !text.is_char_boundary(length) {
-        length -= 1;
-    }
-    text.truncate(length);
 }
 
 #[derive(Clone, Debug)]
@@ -170,7 +169,12 @@ impl Watch {
     fn is_worse(&self, problem: &Problem, announced: &Problem) -> bool {
         let has_eased = matches!(self.eased.get(&announced.key()), Some((_, true)));
         let was_critical = announced.is_critical && !has_eased;
-        problem.size > self.size_of(announced) || (problem.is_critical && !was_critical)
+        let is_new = |host| !announced.hosts.contains(host);
+        // Once the list is full, other hosts move into it when the problem shrinks.
+        let has_moved = announced.hosts.len() < HOSTS_MAX && problem.hosts.iter().any(is_new);
+        has_moved
+            || problem.size > self.size_of(announced)
+            || (problem.is_critical && !was_critical)
     }
 
     fn review_severities(

@@ -31,6 +31,21 @@ pub fn rounded_up(length: Duration) -> String {
     }
 }
 
+/// A prefix of `text`, at most `bytes` long.
+#[must_use]
+pub fn start(text: &str, bytes: usize) -> &str {
+    let mut end = bytes.min(text.len());
+    while !text.is_char_boundary(end) {
+        end -= 1;
+    }
+    &text[..end]
+}
+
+/// Shortens `text` to at most `bytes`.
+pub fn cut(text: &mut String, bytes: usize) {
+    text.truncate(start(text, bytes).len());
+}
+
 /// Joins the first few names, and counts the rest, as in `a, b, c, d, e and 2 more`.
 pub fn some_of<T: AsRef<str>>(names: impl IntoIterator<Item = T>) -> String {
     let mut names = names.into_iter();

@@ -12,7 +12,7 @@ const NOT_ROOT: &str = "none: the agents do not run as root";
 /// The flags of the reports `predictions` and `predictions-real`.
 #[derive(Args, Debug)]
 pub struct Options {
-    /// How many seeds [default: 10200 in the simulator, 104 on real processes].
+    /// How many seeds [default: 10400 in the simulator, 110 on real processes].
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     seeds: Option<u64>,
 }
@@ -22,8 +22,8 @@ pub struct Options {
 /// # Errors
 /// If a tool has said "Fits" wrongly, or a case cannot be run.
 pub fn simulated(options: &Options, setup: &Setup) -> Result<(), Error> {
-    const FIRST: u64 = 110_001;
-    let last = FIRST + options.seeds.unwrap_or(10_200) - 1;
+    const FIRST: u64 = 300_001;
+    let last = FIRST + options.seeds.unwrap_or(10_400) - 1;
     let arguments = ["simulated", &FIRST.to_string(), &last.to_string()];
     let mut report = compare(&arguments, SIMULATED)?;
     report.profile("does not affect the results: a seed gives the same run in every build");
@@ -36,7 +36,7 @@ pub fn simulated(options: &Options, setup: &Setup) -> Result<(), Error> {
 /// If a tool has said "Fits" wrongly, or a case cannot be run.
 pub fn real(options: &Options, setup: &Setup) -> Result<(), Error> {
     let binary = setup.tepui()?.to_string_lossy();
-    let last = options.seeds.unwrap_or(104).to_string();
+    let last = options.seeds.unwrap_or(110).to_string();
     let isolation = "none: many clusters share the host";
     compare(&["real", &binary, "1", &last], isolation)?.write(setup, "predictions-real")
 }

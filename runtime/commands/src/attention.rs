@@ -33,6 +33,10 @@ pub fn complete(
         session.get(path).map_err(|failure| match failure.code {
             code::MISSING => Unread::NoScheduler,
             code::REFUSED => Unread::Denied(failure.message),
+            // The leader has just answered, so it is waiting for the scheduler.
+            code::NO_MASTER if failure.cause.is_none() => {
+                Unread::Failed(String::from("their scheduler does not answer"))
+            }
             _ => Unread::Failed(failure.message),
         })
     });

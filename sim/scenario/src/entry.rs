@@ -136,7 +136,7 @@ pub(super) struct StepEntry {
     fail_tasks: Option<Target>,
     fail_checks: Option<String>,
     fail_ca: Option<bool>,
-    /// Puts a single command, an array or a gang into the queue, as `tepui submit` does.
+    /// Puts a single command, an array or a gang into the queue, as `tepui queue` does.
     submit: Option<Box<Submit>>,
     teardown: Option<Target>,
     stop: Option<Target>,

@@ -167,6 +167,17 @@ impl<'a, L: Replicated> Context<'a, L> {
         }
     }
 
+    /// Whether the leading master has stored that the agent is deactivated or drained.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_deactivated(&self, id: &AgentId) -> bool {
+        let leader = self.world.observer.leading;
+        leader.is_some_and(|(node, _)| match &self.world.node(node).machine {
+            Some(SimNode::Master(master)) => master.registry().operator().marks.contains_key(id),
+            _ => false,
+        })
+    }
+
     /// The reservations and volumes that the agent on a host has stored; `None` while it is down.
     #[doc(hidden)]
     #[must_use]

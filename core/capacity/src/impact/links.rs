@@ -22,7 +22,7 @@ pub struct Domain {
 pub struct Volume {
     pub owner: PathId,
     pub agent: AgentId,
-    pub size_mib: u64,
+    pub size_mib: Option<u64>,
     /// The agents of all volumes of the same app, including this one.
     pub all_agents: Rc<[AgentId]>,
     /// Those from which a restore can choose.
@@ -130,7 +130,7 @@ impl Links {
             self.volumes.push(Volume {
                 owner: owner.clone(),
                 agent: view.agent_id.clone(),
-                size_mib: sizes.sum(),
+                size_mib: (!view.definition.app.is_unsized_volume()).then(|| sizes.sum()),
                 all_agents: Rc::clone(&agents[owner]),
                 backups: copies.into_iter().cloned().collect(),
             });

@@ -43,7 +43,7 @@ pub struct Impact {
     pub unprotected: Vec<PathId>,
 }
 
-/// The masters after an outage.
+/// The masters after an outage or a removal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Masters {
     /// How many there are, including those that do not answer.
@@ -56,7 +56,7 @@ impl Masters {
     /// How many must answer for a leader to be elected.
     #[must_use]
     pub const fn quorum(self) -> usize {
-        self.all / 2 + 1
+        tepui_core::log::quorum(self.all)
     }
 }
 
@@ -107,8 +107,8 @@ impl Lasts {
 pub struct LostData {
     /// The app or named volume.
     pub owner: PathId,
-    /// The size of the volumes, which their data may not fill.
-    pub size_mib: u64,
+    /// The size of the volumes, which their data may not fill. `None` if only the disk limits it.
+    pub size_mib: Option<u64>,
     /// Whether the app has other instances with volumes.
     pub has_siblings: bool,
     /// Whether one of those is left, and so may have a copy of the data.

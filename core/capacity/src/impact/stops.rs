@@ -2,13 +2,15 @@
 
 use super::{Absent, Impact, Lasts, Stop};
 use crate::work::{Instance, Work, is_late, kills_from_scheduler};
-use crate::{Capacity, Cause, Outage, Verdict};
+use crate::{Capacity, Cause, Error, Outage, Verdict};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 use core::time::Duration;
-use tepui_services::PathId;
+use tepui_core::ids::FrameworkId;
+use tepui_core::placement::may_preempt;
+use tepui_services::{Change, PathId};
 
 impl Capacity<'_> {
     /// The indices of the apps that lose their last instance, each with the length of its stop.
@@ -71,7 +73,47 @@ impl Capacity<'_> {
             };
             stopped.push((lasts, app));
         }
+        if impact.has_leader() {
+            let victims = self.endangered_apps(&agents, verdict);
+            stopped.extend(victims.into_iter().map(|app| (Lasts::Unknown, app)));
+        }
         stopped
+    }
+
+    /// The indices of the apps that have instances in a preemptible role.
+    pub(crate) fn preemptible_apps(&self) -> impl Iterator<Item = usize> {
+        let operator = &self.agents.export.operator;
+        let count = if operator.preemptible.is_empty() {
+            0
+        } else {
+            self.apps.len()
+        };
+        (0..count).filter(move |app| {
+            let work = &self.apps[*app];
+            !work.instances.is_empty() && operator.is_preemptible(&work.role)
+        })
+    }
+
+    /// The apps that may be preempted for the replacements of the tasks on `agents`.
+    fn endangered_apps(&self, agents: &BTreeSet<usize>, verdict: &Verdict) -> Vec<usize> {
+        if !self.names_victims {
+            return Vec::new();
+        }
+        // The verdict does not cover the tasks of other frameworks.
+        let foreign = agents.iter().flat_map(|one| &self.agents.all[*one].foreign);
+        let export = self.agents.export;
+        let claiming = foreign.filter(|(index, _)| export.frameworks[*index].scheduler.is_some());
+        let mut roles = BTreeSet::from_iter(claiming.filter_map(|(_, task)| task.role()));
+        if *verdict != Verdict::Fits {
+            let instances = agents.iter().flat_map(|agent| &self.instances[*agent]);
+            roles.extend(instances.map(|(app, _)| &self.apps[*app].role));
+        }
+        let marked = &export.operator.preemptible;
+        let is_endangered = |app: &usize| {
+            let own = &self.apps[*app].role;
+            roles.iter().any(|role| may_preempt(marked, role, own))
+        };
+        self.preemptible_apps().filter(is_endangered).collect()
     }
 
     fn is_routed(&self, app: usize) -> bool {
@@ -105,11 +147,58 @@ impl Capacity<'_> {
     }
 
     /// Describes these apps and their dependents. Each stops as long as its worst dependency.
-    pub(super) fn with_dependents(&self, mut stopped: Vec<(Lasts, usize)>) -> Vec<Stop> {
+    pub(super) fn with_dependents(&self, stopped: Vec<(Lasts, usize)>) -> Vec<Stop> {
+        self.follow(stopped, BTreeSet::new(), BTreeSet::new())
+    }
+
+    /// The apps that a change leaves as they are, although they depend on one that it removes or
+    /// suspends. A dependency on that app's group does not count.
+    ///
+    /// # Errors
+    /// As [`Capacity::predict`].
+    pub fn orphaned(
+        &mut self,
+        scheduler: &FrameworkId,
+        change: &Change,
+    ) -> Result<Vec<Stop>, Error> {
+        let changed = self.plan(scheduler, change, true)?;
+        let mut stopped = Vec::new();
+        let mut redefined = BTreeSet::new();
+        let mut groups = BTreeSet::new();
+        for app in &changed.deployment.apps {
+            let Some(index) = self.index_of(scheduler, &app.id) else {
+                continue;
+            };
+            let work = &self.apps[index];
+            let ends = app.after.as_ref().is_none_or(|one| one.app.instances == 0);
+            if ends && !work.instances.is_empty() && !work.is_step {
+                stopped.push((Lasts::UntilRepair, index));
+                groups.extend(app.id.ancestors());
+            } else {
+                redefined.insert(index);
+            }
+        }
+        if stopped.is_empty() {
+            return Ok(Vec::new());
+        }
+        let is_changed = |stop: &Stop| {
+            let mut apps = changed.deployment.apps.iter();
+            apps.any(|app| app.id.as_str() == stop.app)
+        };
+        let mut stops = self.follow(stopped, redefined, groups);
+        stops.retain(|stop| !is_changed(stop));
+        Ok(stops)
+    }
+
+    /// Follows dependencies, except through the apps in `seen` and the names in `followed`.
+    fn follow<'s>(
+        &'s self,
+        mut stopped: Vec<(Lasts, usize)>,
+        mut seen: BTreeSet<usize>,
+        mut followed: BTreeSet<&'s str>,
+    ) -> Vec<Stop> {
         let links = self.links();
         stopped.sort_by_key(|(lasts, app)| (Reverse(*lasts), *app));
-        let mut seen = BTreeSet::new();
-        let mut followed: BTreeSet<&str> = BTreeSet::new();
         let mut stops = Vec::new();
         for (lasts, root) in stopped {
             let mut open = Vec::from([root]);

@@ -1,6 +1,7 @@
 //! Turns an [`Impact`] into findings, each with its remedy.
 
 use super::{Impact, Lasts, LostData, Masters, Stop};
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -95,6 +96,20 @@ impl Stop {
         let depend = by_number(&names.len(), "depends", "depend");
         Some(format!("{} {depend} on {id}.", some_of(names)))
     }
+
+    /// Describes the result of [`Capacity::orphaned`](crate::Capacity::orphaned). It is severe if
+    /// a domain stops answering.
+    #[must_use]
+    pub fn of_orphans(stops: &[Stop]) -> Option<Finding> {
+        let causes = some_of(BTreeSet::from_iter(stops.iter().map(cause)));
+        let depend = Stop::dependents_in_words(&causes, stops)?;
+        Some(Finding {
+            subject: Subject::App,
+            is_severe: stops.iter().any(|stop| !stop.domains.is_empty()),
+            text: format!("The change stops {causes}, but {depend}"),
+            remedy: format!("Keep {causes}, or first remove the dependencies on it."),
+        })
+    }
 }
 
 /// The app whose lack of instances causes a stop.
@@ -143,7 +158,9 @@ fn of_stops(stops: &[Stop]) -> Finding {
         Lasts::Unknown => String::from("until a new instance fits, which is not certain"),
         Lasts::UntilCapacity => String::from("until there is capacity for a new instance"),
         Lasts::UntilRepair => String::from("until new instances can become ready"),
-        Lasts::UntilLeader => String::from("until the cluster has a leader again"),
+        Lasts::UntilLeader => String::from(
+            "until the host returns, or a new leader has waited --agent_reregister_timeout for it",
+        ),
         Lasts::UntilHost => String::from("until the host returns"),
         Lasts::UntilData => String::from("until the host returns or the data is restored"),
         Lasts::UntilBalancer => String::from("until a load balancer runs again"),
@@ -216,10 +233,12 @@ fn of_data(data: &LostData) -> Finding {
             )
         }
         None => (
-            format!(
-                "{whose} loses all its data, up to {} MiB: no backup is left.",
-                data.size_mib
-            ),
+            match data.size_mib {
+                Some(size) => {
+                    format!("{whose} loses all its data, up to {size} MiB: no backup is left.")
+                }
+                None => format!("{whose} loses all its data: no backup is left."),
+            },
             format!("Set `backup` for {owner}, and keep backups elsewhere, with {PLACE_COMMAND}."),
         ),
     };

@@ -2,13 +2,15 @@
 
 use crate::impact::{Finding, Impact, Lasts, units};
 use crate::sample::{
-    Cluster, agent_id, app, daemon_on, framework_id, path, published, with_volume,
+    Access, Cluster, agent_id, app, daemon_on, framework_id, group, path, published, with_mount,
+    with_volume,
 };
 use crate::{Capacity, Outage};
 use alloc::string::String;
 use alloc::vec::Vec;
 use tepui_core::time::Wall;
 use tepui_export::{BackupCopy, Daemon, Export, Topology};
+use tepui_services::Change;
 
 fn on(hosts: &[usize]) -> Vec<Daemon> {
     hosts.iter().copied().map(daemon_on).collect()
@@ -197,8 +199,8 @@ fn no_time_is_promised_if_another_app_may_take_the_capacity() {
 fn an_app_inherits_the_dependencies_of_its_group() {
     let mut cluster = Cluster::new(&[4]);
     cluster.start_on(&app("/db", 1, 1.0), &[0]);
-    let mut front = crate::sample::group("/front", &[], &[app("/front/web", 1, 1.0)]);
-    if let tepui_services::Change::Group { group, .. } = &mut front {
+    let mut front = group("/front", &[], &[app("/front/web", 1, 1.0)]);
+    if let Change::Group { group, .. } = &mut front {
         group.dependencies = Some(Vec::from([path("/db")]));
     }
     cluster.deploy(&front);
@@ -207,4 +209,23 @@ fn an_app_inherits_the_dependencies_of_its_group() {
         .unwrap()
         .dependents(&framework_id(), &path("/db"));
     assert_eq!(dependents[0].app, "/front/web");
+}
+
+#[test]
+fn a_volume_without_a_size_is_not_called_small() {
+    let db = with_mount(app("/shop/db", 1, 1.0), "data", Access::Exclusive);
+    let mut change = group("/shop", &[("data", 100)], &[db]);
+    if let Change::Group { group, .. } = &mut change {
+        group
+            .volumes
+            .iter_mut()
+            .flatten()
+            .for_each(|one| one.size_mib = None);
+    }
+    let mut cluster = Cluster::new(&[4]);
+    cluster.deploy_on(&change, 0);
+    let mut export = cluster.export();
+    export.topology = Some(Topology::default());
+    let texts = texts(&export, "host0").concat();
+    assert!(texts.contains("loses all its data: no backup"), "{texts}");
 }

@@ -7,7 +7,7 @@ mod removal;
 
 pub use drain::{DrainOutlook, Fate};
 pub use rebalance::{Goal, NoRebalance, RebalancePlan};
-pub use removal::{HostAgent, Obstacle, OtherMasters, Removal};
+pub use removal::{HostAgent, Obstacle, Removal};
 
 use crate::ReadError;
 use crate::cluster::Snapshot;

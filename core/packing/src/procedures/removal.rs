@@ -5,6 +5,7 @@ use super::DrainOutlook;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
+use tepui_capacity::impact::Masters;
 use tepui_core::ids::AgentId;
 use tepui_core::message::hosts::{DrainMethod, DrainOrder, RemovalOrder, RemovedHost};
 use tepui_core::model::DrainConfig;
@@ -24,28 +25,11 @@ pub struct HostAgent {
     pub volumes: Vec<String>,
 }
 
-/// The masters besides the host's own.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OtherMasters {
-    /// How many there are.
-    pub count: usize,
-    /// How many of them answer the leader.
-    pub answering: usize,
-}
-
-impl OtherMasters {
-    /// How many of them form a quorum.
-    #[must_use]
-    pub const fn quorum(self) -> usize {
-        self.count / 2 + 1
-    }
-}
-
 /// Why a host is not removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Obstacle {
     /// The remaining masters, of which there may be none, would have no quorum.
-    NoQuorum(OtherMasters),
+    NoQuorum(Masters),
     /// A running agent has planned maintenance.
     Maintenance,
     /// A running agent has the volumes with these ids. [`Removal::force`] overrides this.
@@ -68,7 +52,7 @@ pub struct Removal<'a> {
     /// Its agents.
     pub agents: &'a [HostAgent],
     /// `None` unless the host runs a master.
-    pub other_masters: Option<OtherMasters>,
+    pub other_masters: Option<Masters>,
     /// Whether volumes may stay behind, and tasks may stop without a replacement.
     pub force: bool,
     /// How long the moves of tasks may take.
@@ -97,7 +81,7 @@ impl Removal<'_> {
         outlook: &DrainOutlook,
     ) -> Result<(RemovalOrder, Vec<Obstacle>), Obstacle> {
         if let Some(others) = self.other_masters
-            && others.answering < others.quorum()
+            && others.left < others.quorum()
         {
             return Err(Obstacle::NoQuorum(others));
         }

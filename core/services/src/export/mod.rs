@@ -298,16 +298,30 @@ pub fn host_services(entries: &Entries) -> Result<HostServices, DecodeError> {
     }
 }
 
-/// The host name and the address of each registered load balancer. The name of a registration has
-/// the form `HOST/IP:PORT/PATH`.
-pub fn registered_balancers(entries: &Entries) -> impl Iterator<Item = (&str, Option<IpAddr>)> {
+/// A load balancer whose registration has not expired.
+#[derive(Clone, Copy, Debug)]
+pub struct RegisteredBalancer<'a> {
+    /// The name of its host.
+    pub host: &'a str,
+    /// The address on which it listens.
+    pub ip: Option<IpAddr>,
+    /// Whether an agent has started it, and so stops it once its host is no longer marked.
+    pub is_of_agent: bool,
+}
+
+/// The registered load balancers. The name of a registration has the form `HOST/IP:PORT/PATH`.
+pub fn registered_balancers(entries: &Entries) -> impl Iterator<Item = RegisteredBalancer<'_>> {
     keys::with_prefix(entries, keys::BALANCER).filter_map(|(name, _)| {
         let mut parts = name.split('/');
         let host = parts.next().filter(|host| !host.is_empty())?;
         let address = parts
             .next()
             .and_then(|text| text.parse::<SocketAddr>().ok());
-        Some((host, address.map(|address| address.ip())))
+        Some(RegisteredBalancer {
+            host,
+            ip: address.map(|address| address.ip()),
+            is_of_agent: name.ends_with("-balancer/haproxy.cfg"),
+        })
     })
 }
 

@@ -3,8 +3,8 @@
 //! An app has at most one claim, under its id. Instances with volumes cannot move, so what their
 //! reservations lack is claimed first, and on their own agents.
 //!
-//! The claim also lists the agents on which tasks have just ended, so that the master keeps their
-//! resources for the replacements.
+//! The claim also lists the tasks that have just ended, so that the master keeps their resources
+//! for the replacements.
 
 use super::crash_loop::STABLE_AFTER;
 use super::launch::Queued;
@@ -17,16 +17,13 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::ids::AgentId;
-use tepui_core::model::{CLAIM_AGENTS_MAX, Offer, VACANCY_MAX};
+use tepui_core::model::{CLAIM_AGENTS_MAX, EndedTask, Offer, REPLACED_MAX, VACANCY_MAX};
 use tepui_core::resources::Role;
 use tepui_core::time::{Now, Time, Wall};
 use tepui_workload::{Census, ClaimRank, ClaimTerms, Needs, Pool};
 
 const PERIOD: Duration = Duration::from_secs(1);
 const REPLACEMENTS_MAX: u32 = 5;
-
-/// For how many ended tasks of one app the master keeps the resources.
-const FREED_MAX: usize = 100;
 
 /// Limits how often a large app replaces its claim. Each replacement visits all agents of the app,
 /// so one for each launch would cost the square of its size.
@@ -56,8 +53,12 @@ impl Service {
         if is_unwanted || task.reservation.is_some() || task.definition.app.is_step() {
             return;
         }
-        if self.freed.len() < FREED_MAX {
-            self.freed.push((task.agent.id.clone(), now.mono));
+        if self.freed.len() < REPLACED_MAX {
+            let ended = EndedTask {
+                agent_id: task.agent.id.clone(),
+                task_id: task.id.clone(),
+            };
+            self.freed.push((ended, now.mono));
         }
     }
 
@@ -85,24 +86,29 @@ impl Service {
             since,
         };
         let mut terms = ClaimTerms::new(self.id.as_str(), rank);
-        terms.replaces = self.freed.iter().map(|(id, _)| id.clone()).collect();
+        terms.replaces = self.freed.iter().map(|(task, _)| task.clone()).collect();
         terms
     }
 
     /// While no task may start: claims only what the ended tasks have freed, if anything.
     pub(super) fn keep_freed(&self, definition: &Definition, cx: &mut Context<'_>) {
-        let is_paused = !self.claim_pause_left(cx.now).is_zero();
+        self.claim_freed(definition, true, cx);
+    }
+
+    fn claim_freed(&self, definition: &Definition, is_dormant: bool, cx: &mut Context<'_>) {
         let shared = &mut *cx.shared;
-        let Some((_, oldest)) = self.freed.first().filter(|_| !is_paused) else {
+        let Some((_, oldest)) = self.freed.first() else {
             return shared.pool.withdraw(self.id.as_str());
         };
         let timer = Timer::Claim(self.id.clone());
         shared.timers.set(timer, *oldest + VACANCY_MAX);
         let mut terms = self.claim_terms(cx.now.wall_at(*oldest));
-        terms.is_dormant = true;
+        terms.is_dormant = is_dormant;
+        terms.takes_only_own = true;
         let needs = spec::needs(definition, &shared.config);
         // A count above that of the next claim would look like a launch to the master.
-        shared.pool.claim(terms, &needs, 1, &Census::default());
+        let count = if is_dormant { 1 } else { self.freed.len() };
+        shared.pool.claim(terms, &needs, count, &Census::default());
     }
 
     /// Makes, changes or withdraws the claim for the missing tasks, which run `definition`. Call
@@ -121,7 +127,7 @@ impl Service {
                 let at = now.mono + pause.min(STABLE_AFTER);
                 shared.timers.set(Timer::Delay(self.id.clone()), at);
             }
-            return shared.pool.withdraw(self.id.as_str());
+            return self.claim_freed(definition, false, cx);
         }
         let mut terms = self.claim_terms(queued.waiting.since());
         let shortfalls = self.shortfalls(queued, census, &shared.pool);

@@ -71,6 +71,7 @@ use launch::Queued;
 use serde::{Deserialize, Serialize};
 use tasks::{Class, TaskSet, empty_census};
 use tepui_core::ids::{AgentId, TaskId};
+use tepui_core::model::EndedTask;
 use tepui_core::procedure::ProcedureId;
 use tepui_core::time::Time;
 use tepui_workload::Census;
@@ -133,9 +134,9 @@ pub struct Service {
     /// The configuration of the last task that was launched with a writable named volume.
     last_writer: Option<Version>,
     completion: completion::Completion,
-    /// The agents and times at which tasks have ended that are still to be replaced, oldest first.
+    /// The ended tasks that are still to be replaced, with the times of their ends, oldest first.
     #[serde(default)]
-    freed: Vec<(AgentId, Time)>,
+    freed: Vec<(EndedTask, Time)>,
 }
 
 impl Service {

@@ -75,8 +75,8 @@ impl Service {
         let pause = self.claim_pause_left(now).as_millis().div_ceil(1000);
         if pause > 0 {
             explanation.sentence += &format!(
-                " Its tasks keep crashing, so no capacity is held or preempted for it in the next \
-                 {pause} s."
+                " Its tasks keep crashing, so no more capacity is held or preempted for it in the \
+                 next {pause} s."
             );
         }
         // Replace the explanation about offers if there is a more specific cause.

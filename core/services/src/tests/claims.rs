@@ -146,6 +146,12 @@ fn crash(bench: &mut Bench) {
     bench.report(&started[0], TaskState::Failed);
 }
 
+fn full_claims(bench: &Bench) -> Vec<Claim> {
+    let mut all = claims(bench).to_vec();
+    all.retain(|claim| !claim.takes_only_own);
+    all
+}
+
 /// An app whose backoff is always one second, after its third crash in a row.
 fn crash_looping() -> (Bench, App) {
     let mut bench = Bench::new();
@@ -156,11 +162,11 @@ fn crash_looping() -> (Bench, App) {
     for _ in 0..2 {
         crash(&mut bench);
         bench.wait(2 * SECOND);
-        assert_eq!(claims(&bench).len(), 1);
+        assert_eq!(full_claims(&bench).len(), 1);
     }
     crash(&mut bench);
     bench.wait(2 * SECOND);
-    assert_eq!(claims(&bench), []);
+    assert_eq!(full_claims(&bench), []);
     (bench, web)
 }
 
@@ -172,7 +178,7 @@ fn an_app_that_keeps_crashing_claims_less_and_less_often() {
     let mut pauses = Vec::new();
     for _ in 0..5 {
         let mut seconds = 0;
-        while claims(&bench).is_empty() {
+        while full_claims(&bench).is_empty() {
             assert!(seconds < 1_000, "the app must claim again");
             bench.wait(10 * SECOND);
             seconds += 10;
@@ -189,7 +195,7 @@ fn a_stable_task_or_a_new_version_ends_the_pause_of_a_claim() {
     let (mut bench, web) = crash_looping();
     bench.try_change(put(&with_cmd(&web, "two")), true).unwrap();
     bench.wait(SECOND);
-    assert_eq!(claims(&bench).len(), 1);
+    assert_eq!(full_claims(&bench).len(), 1);
 
     let (mut bench, web) = crash_looping();
     bench.wait(600 * SECOND);
@@ -202,9 +208,17 @@ fn a_stable_task_or_a_new_version_ends_the_pause_of_a_claim() {
     };
     bench.try_change(put(&larger), true).unwrap();
     bench.wait(50 * SECOND);
-    assert_eq!(claims(&bench), []);
+    assert_eq!(full_claims(&bench), []);
     bench.wait(80 * SECOND);
-    assert_eq!(claims(&bench).len(), 1);
+    assert_eq!(full_claims(&bench).len(), 1);
+}
+
+#[test]
+fn an_app_that_keeps_crashing_still_claims_what_its_task_has_freed() {
+    let (bench, _) = crash_looping();
+    let own = &claims(&bench)[0];
+    assert!(own.takes_only_own && !own.is_dormant);
+    assert_eq!(own.replaces[0].task_id, bench.launched[2].task_id);
 }
 
 #[test]

@@ -31,6 +31,7 @@ fn an_app_waits_for_a_host_that_was_marked_gone_and_starts_when_it_returns() {
     let why = host.bench.why("/db");
     assert!(why.contains("on host, which was marked gone at 2026-01-01T00:00:06"));
     assert!(why.contains("`tepui volumes restore /db FILE --agent HOST`"));
+    assert!(why.contains("A host that was removed or replaced cannot return"));
     assert_eq!(warnings(&host), [(true, why)]);
     host.rejoin(0);
     host.run(2);

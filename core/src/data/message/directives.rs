@@ -152,11 +152,7 @@ impl SchedulerReport {
             progress.moves.truncate(super::hosts::AT_ONCE_MAX.into());
             let apps = progress.apps.iter_mut().map(|(app, _)| app);
             for text in apps.chain(&mut progress.why) {
-                let mut end = text.len().min(TEXT_BYTES_MAX);
-                while !text.is_char_boundary(end) {
-                    end -= 1;
-                }
-                text.truncate(end);
+                crate::words::cut(text, TEXT_BYTES_MAX);
             }
         }
     }

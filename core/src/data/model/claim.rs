@@ -1,7 +1,7 @@
 //! Claims: a scheduler asks the master to make room for work that fits no offer.
 
 use super::{AgentInfo, AgentRule};
-use crate::ids::AgentId;
+use crate::ids::{AgentId, TaskId};
 use crate::resources::{Quantities, Role, Scalar};
 use crate::time::Wall;
 use alloc::string::String;
@@ -26,6 +26,9 @@ pub const HOLD_FOR_MAX: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
 /// The longest time for which the resources of an ended task are kept for its replacement.
 pub const VACANCY_MAX: Duration = Duration::from_secs(5 * 60);
+
+/// How many ended tasks an app lists in [`Claim::replaces`].
+pub const REPLACED_MAX: usize = 100;
 
 /// Waiting work of a framework: `count` equal parts, each on one agent.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -56,14 +59,27 @@ pub struct Claim {
     /// How long the master may gather capacity, from the start of the hold. `None` applies the
     /// master's hold timeout.
     pub hold_for: Option<Duration>,
-    /// The agents on which tasks have ended that this work replaces. If the framework runs apps,
-    /// the master keeps their resources from other work.
+    /// The ended tasks that this work replaces. If the framework runs apps, the master keeps their
+    /// resources from other work.
     #[serde(default)]
-    pub replaces: Vec<AgentId>,
+    pub replaces: Vec<EndedTask>,
     /// Whether the work cannot start yet. Such a claim only keeps the resources of
     /// [`Claim::replaces`], and is not listed.
     #[serde(default)]
     pub is_dormant: bool,
+    /// Whether the claim gets only the resources of [`Claim::replaces`]. It then neither gathers
+    /// nor preempts.
+    #[serde(default)]
+    pub takes_only_own: bool,
+}
+
+/// An entry of [`Claim::replaces`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EndedTask {
+    /// The agent on which it ran.
+    pub agent_id: AgentId,
+    /// Its id.
+    pub task_id: TaskId,
 }
 
 /// Why a claim is invalid.
@@ -102,6 +118,7 @@ impl Claim {
             hold_for: None,
             replaces: Vec::new(),
             is_dormant: false,
+            takes_only_own: false,
         }
     }
 
@@ -128,7 +145,7 @@ impl Claim {
             (gang as usize, "parts that must start together"),
             (rules + self.agents.len(), "rules"),
             (self.only.len().max(self.avoid.len()), "agents in a list"),
-            (self.replaces.len(), "agents with ended tasks"),
+            (self.replaces.len(), "ended tasks"),
             (self.ports.len(), "ports"),
             (self.amounts.rest().len(), "resources"),
         ];

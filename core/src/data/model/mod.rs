@@ -25,7 +25,7 @@ mod wants;
 pub use agent::{AgentInfo, Domain};
 pub use claim::{
     CLAIM_AGENTS_MAX, CLAIM_NAME_MAX, CLAIMS_MAX, Claim, ClaimError, ClaimState, ClaimStatus,
-    HOLD_FOR_MAX, Hold, ResourceRequest, VACANCY_MAX,
+    EndedTask, HOLD_FOR_MAX, Hold, REPLACED_MAX, ResourceRequest, VACANCY_MAX,
 };
 pub use command::CommandInfo;
 pub use convert::{OperationError, check_resources};

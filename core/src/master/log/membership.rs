@@ -10,6 +10,12 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+/// How many of this many masters make a quorum: more than half.
+#[must_use]
+pub const fn quorum(masters: usize) -> usize {
+    masters / 2 + 1
+}
+
 /// The maximum number of masters in a cluster: votes are stored as bits of a `u32`.
 pub const MASTERS_MAX: usize = 32;
 
@@ -252,10 +258,10 @@ impl Membership {
         self.masters.len()
     }
 
-    /// How many votes make a quorum: more than half of the masters.
+    /// How many votes make a quorum.
     #[must_use]
     pub fn quorum(&self) -> usize {
-        self.masters.len() / 2 + 1
+        quorum(self.masters.len())
     }
 
     /// Whether `master` is a member, and so may vote.

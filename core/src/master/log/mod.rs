@@ -175,7 +175,7 @@ pub use entries::Entry;
 pub use history::DIGEST_OF_VERSION_1;
 pub(super) use history::extend as extend_digest;
 pub use life::{Incarnation, Life, Lives, Stamp};
-pub use membership::{MasterInfo, Membership, MembershipError, Votes};
+pub use membership::{MasterInfo, Membership, MembershipError, Votes, quorum};
 pub use message::Message;
 pub use node::Node;
 pub use status::Status;

@@ -5,7 +5,7 @@ use super::drain;
 use super::record::HostStage;
 use crate::access::HostId;
 use crate::ids::{AgentId, MasterId};
-use crate::log::ChangeState;
+use crate::log::{ChangeState, quorum};
 use crate::message::hosts::{RemovalOrder, RemovedHost};
 use crate::procedure::Outcome;
 use crate::registry::Operation;
@@ -53,7 +53,7 @@ pub(super) fn why_needed(master: MasterId, cx: &Context<'_>) -> Option<String> {
     }
     let answers = |id: &MasterId| *id == cx.log.me() || cx.log.answers(*id);
     let answering = membership.others(master).filter(answers).count();
-    let needed = others / 2 + 1;
+    let needed = quorum(others);
     (answering < needed).then(|| {
         format!(
             "only {answering} of the {others} other masters would answer, and {needed} must. \

@@ -11,7 +11,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::ids::AgentId;
 use tepui_core::model::{
-    AgentRule, CLAIM_AGENTS_MAX, Claim, ClaimState, ClaimStatus, Property, Test,
+    AgentRule, CLAIM_AGENTS_MAX, Claim, ClaimState, ClaimStatus, EndedTask, Property, Test,
 };
 use tepui_core::resources::{Resources, Role};
 use tepui_core::time::Wall;
@@ -42,10 +42,13 @@ pub struct ClaimTerms {
     pub avoid: Vec<AgentId>,
     /// See [`Claim::replaces`].
     #[serde(default)]
-    pub replaces: Vec<AgentId>,
+    pub replaces: Vec<EndedTask>,
     /// See [`Claim::is_dormant`].
     #[serde(default)]
     pub is_dormant: bool,
+    /// See [`Claim::takes_only_own`].
+    #[serde(default)]
+    pub takes_only_own: bool,
 }
 
 impl ClaimTerms {
@@ -61,6 +64,7 @@ impl ClaimTerms {
             avoid: Vec::new(),
             replaces: Vec::new(),
             is_dormant: false,
+            takes_only_own: false,
         }
     }
 }
@@ -166,6 +170,7 @@ impl Claimed {
         claim.hold_for = self.terms.hold_for;
         claim.replaces.clone_from(&self.terms.replaces);
         claim.is_dormant = self.terms.is_dormant;
+        claim.takes_only_own = self.terms.takes_only_own;
         claim.per_agent_max = reach.per_agent_max;
         claim.ports = self.needs.fixed_ports().collect();
         claim.unreserved_only = self.needs.is_unreserved_only(&claim.role);

@@ -77,6 +77,19 @@ impl RoomAnswer {
         self.sentence = (!all.is_empty()).then(|| all.join(" "));
     }
 
+    /// A change that stops a domain of another app does not fit, whatever the capacity.
+    fn with_orphans(mut self, orphans: &[impact::Stop]) -> RoomAnswer {
+        let finding = impact::Stop::of_orphans(orphans);
+        if finding.as_ref().is_some_and(|one| one.is_severe) {
+            if self.fits == Some(true) {
+                self.sentence = None;
+            }
+            self.fits = Some(false);
+        }
+        self.add(finding.map(|one| format!("Warning: {}", one.text)));
+        self
+    }
+
     /// `fits` is the sentence for a change that fits, with a colon after its verdict.
     fn of(verdict: Verdict, fits: &str, otherwise: fn(&[Shortfall]) -> String) -> RoomAnswer {
         let (fits, sentence) = match verdict {
@@ -181,7 +194,10 @@ impl RoomQuestion {
                     .collect::<Result<Vec<_>, _>>()?;
                 let mut change = read_change(export, &scheduler, definition)?;
                 capacity.keep_programs(&scheduler, &mut change, &replaced);
-                of_change(capacity, &scheduler, &change, lacks_room_for_member)
+                // A refusal is left to the capacity check.
+                let orphans = capacity.orphaned(&scheduler, &change).unwrap_or_default();
+                let answer = of_change(capacity, &scheduler, &change, lacks_room_for_member)?;
+                Ok(answer.with_orphans(&orphans))
             }
             RoomQuestion::Run { framework_id, job } => {
                 let scheduler = FrameworkId::new(framework_id)?;

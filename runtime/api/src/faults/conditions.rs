@@ -7,7 +7,7 @@ use crate::model::{
     submission_of,
 };
 use crate::query::start;
-use crate::schedulers::Api;
+use crate::schedulers::{Api, absent_schedulers, are_overdue};
 use crate::text::{counted, separated, shortened};
 use crate::time::{MINUTE, Moment, span};
 
@@ -293,6 +293,12 @@ fn framework_away(cluster: &Cluster, now: Moment, found: &mut Finder) {
             &["frameworks", &*framework.id] as &[&str],
         );
         found.add(1, Some(framework.since), text, at);
+    }
+    if are_overdue(cluster, now) {
+        for scheduler in absent_schedulers(cluster).take(LISTED) {
+            let at = (link::to(&["frameworks"]), &["frameworks"] as &[&str]);
+            found.add(1, Some(cluster.about.elected_at), scheduler.problem(), at);
+        }
     }
 }
 

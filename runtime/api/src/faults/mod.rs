@@ -14,7 +14,7 @@ pub use crate::schedulers::volumes::BACKUP_PROBLEM;
 pub use authority::CA_WARNING_TIME;
 
 use crate::link;
-use crate::model::Cluster;
+use crate::model::{AgentState, Cluster};
 use crate::schedulers::{
     Api, CERTIFICATE_PROBLEM, DATA_CONFLICT, DATA_UNAVAILABLE, NETWORK_PROBLEM, ROUTE_NOT_SERVED,
     VOLUME_FULL, VOLUME_MISSING, with_query,
@@ -250,6 +250,25 @@ pub fn find(cluster: &Cluster, now: Moment) -> Vec<Fault> {
         all.append(&mut finder.found);
     }
     all
+}
+
+/// The names of the hosts whose absence causes the condition `id`. Empty for other conditions.
+#[must_use]
+pub fn absent_hosts(cluster: &Cluster, id: &str) -> Vec<String> {
+    match id {
+        "agents_away" => {
+            let away = cluster
+                .agents()
+                .values()
+                .filter(|one| one.state.is_silent() || one.state == AgentState::Unreachable);
+            away.map(|one| cluster.name(&one.id).to_string()).collect()
+        }
+        "no_spare_master" => {
+            let away = cluster.masters.iter().filter(|one| !one.answers);
+            away.map(|one| one.id.to_string()).collect()
+        }
+        _ => Vec::new(),
+    }
 }
 
 #[cfg(test)]

@@ -23,6 +23,18 @@ fn a_sound_cluster_has_no_faults() {
 }
 
 #[test]
+fn a_scheduler_without_tasks_that_never_finds_the_new_leader_is_reported() {
+    let mut cluster = sample::cluster(Size::Empty);
+    cluster.set_roles([]);
+    cluster.expected_schedulers = vec!["cron/nightly".into()];
+    cluster.about.elected_at = NOW;
+    assert_eq!(texts(&cluster), [""; 0]);
+    cluster.about.elected_at = Moment(NOW.0 - MINUTE);
+    let text = texts(&cluster).concat();
+    assert!(text.contains("nightly has not connected"), "{text}");
+}
+
+#[test]
 fn faults_name_what_is_wrong() {
     let cluster = sample::cluster(Size::Small);
     let texts = texts(&cluster).join("\n");

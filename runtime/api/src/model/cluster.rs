@@ -102,6 +102,8 @@ pub struct Cluster {
     /// The names under which the masters store the state of each scheduler, such as
     /// `service/marathon`.
     pub schedulers: Vec<String>,
+    /// Those of them whose frameworks were not removed. They should be running.
+    pub expected_schedulers: Vec<String>,
     /// The releases of masters and agents, by address. Nodes that never responded are absent.
     pub releases: HashMap<Arc<str>, Release>,
     pub reserve: Reserve,

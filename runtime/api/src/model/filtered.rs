@@ -3,6 +3,7 @@
 
 use super::{Agent, Claim, Cluster, Event, EventKind, Framework, Role, Task, operations};
 use crate::schedulers::Api;
+use crate::schedulers::{AbsentScheduler, absent_schedulers};
 use std::sync::Arc;
 use tepui_core::access::{Action, Object};
 use tepui_export::Claimant;
@@ -57,6 +58,10 @@ impl Cluster {
             agent_states: self.agent_states,
             ..Cluster::default()
         };
+        // The names of further schedulers may be those of other teams.
+        let is_shared = |one: &AbsentScheduler<'_>| one.name == one.api.name();
+        let shared = absent_schedulers(self).filter(is_shared);
+        own.expected_schedulers = shared.map(|one| one.stored.into()).collect();
         for framework in self.frameworks.values() {
             if !visible.framework(framework) {
                 continue;

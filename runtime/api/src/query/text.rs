@@ -1,18 +1,9 @@
 use std::cmp::Ordering;
+pub use tepui_core::words::start;
 
 /// Only this many bytes of a string are compared or searched, so that a huge name cannot slow down
 /// a list.
 pub const BYTES: usize = 1024;
-
-/// A prefix of `text`, at most `bytes` long.
-#[must_use]
-pub fn start(text: &str, bytes: usize) -> &str {
-    let mut end = bytes.min(text.len());
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-    &text[..end]
-}
 
 /// Whether `text` contains `part`, which must be in lower case. Ignores the case of ASCII letters.
 #[must_use]

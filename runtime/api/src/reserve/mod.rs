@@ -58,6 +58,8 @@ struct Risk {
     unit: Unit,
     /// Whether the unit has all agents, so that no note could suggest anything.
     is_everything: bool,
+    /// Whether it has agents, and none of them answers.
+    is_down: bool,
     /// Whether there is no verdict on capacity.
     is_uncertain: bool,
     /// How many instances of each app would not fit.
@@ -79,6 +81,7 @@ pub struct Reserve {
     unchecked_apps: Vec<AppName>,
     /// Whether the check was skipped, because the cluster is too large or could not be exported.
     is_unchecked: bool,
+    stalest_backup: Option<Wall>,
 }
 
 impl Reserve {
@@ -103,6 +106,12 @@ impl Reserve {
     #[must_use]
     pub const fn is_pending(&self) -> bool {
         self.is_pending
+    }
+
+    /// The earliest of the times at which each volume with backups got its last one.
+    #[must_use]
+    pub const fn stalest_backup(&self) -> Option<Wall> {
+        self.stalest_backup
     }
 
     /// Whether some hosts, racks or apps got no verdict.

@@ -73,7 +73,8 @@ pub struct StopRow {
 pub struct LostDataRow {
     /// The app or named volume.
     pub of: String,
-    pub size_mib: u64,
+    /// Null if only the disk limits the volume.
+    pub size_mib: Option<u64>,
     /// The age of the newest backup that is left. Null if none is.
     pub backup_age_s: Option<f64>,
 }
@@ -82,7 +83,7 @@ pub struct LostDataRow {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FindingRow {
-    /// `leader`, `balancer`, `app`, `data`, `backup` or `capacity`.
+    /// `leader`, `balancer`, `app`, `data`, `backup`, `capacity` or `down`.
     pub about: String,
     /// Whether this makes it a single point of failure.
     pub severe: bool,
@@ -164,7 +165,13 @@ fn of_capacity(risk: &Risk) -> Option<FindingRow> {
 
 fn row(risk: &Risk) -> RiskRow {
     let impact = &risk.impact;
-    let mut findings = Vec::from_iter(impact.findings().into_iter().map(FindingRow::from));
+    let mut findings = Vec::from_iter(risk.is_down.then(|| FindingRow {
+        about: "down".into(),
+        severe: false,
+        text: "It does not answer now. What has already stopped is not listed here.".into(),
+        remedy: "See `tepui status`.".into(),
+    }));
+    findings.extend(impact.findings().into_iter().map(FindingRow::from));
     findings.extend(of_capacity(risk));
     RiskRow {
         kind: risk.unit.kind.to_string(),

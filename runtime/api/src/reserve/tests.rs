@@ -232,3 +232,12 @@ fn what_was_not_checked_is_counted() {
     assert_eq!(rest(Reserve::pending()), "yet for the apps of 1 scheduler");
     assert_eq!(rest(Reserve::unchecked()), "for the apps of 1 scheduler");
 }
+
+#[test]
+fn a_host_that_does_not_answer_is_not_called_harmless() {
+    let mut export = run(hosts(&[4, 4]), &plain("/web", 1), &[0]).export();
+    export.agents.get_mut(&agent_id(1)).unwrap().state = tepui_export::AgentState::Silent;
+    let risks = super::risks(&with_reserve(Reserve::of(&export)));
+    let row = risks.items.iter().find(|row| row.name == "host1").unwrap();
+    assert_eq!(row.findings[0].about, "down");
+}

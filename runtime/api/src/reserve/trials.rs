@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use tepui_capacity::impact::{Unit, UnitKind, units};
 use tepui_capacity::{Capacity, Cause, Name, STEPS_DEFAULT, Verdict};
 use tepui_core::ids::AgentId;
+use tepui_core::time::Wall;
 use tepui_export::{AgentState, Export};
 use tepui_services::{Change, PathId};
 
@@ -17,6 +18,15 @@ impl From<Name> for AppName {
             scheduler: name.scheduler.into(),
         }
     }
+}
+
+fn stalest_backup(export: &Export) -> Option<Wall> {
+    let mut newest = BTreeMap::new();
+    for copy in &export.topology.as_ref()?.backups {
+        let at = newest.entry(&copy.volume).or_insert(copy.taken_at);
+        *at = copy.taken_at.max(*at);
+    }
+    newest.into_values().min()
 }
 
 impl Reserve {
@@ -50,6 +60,7 @@ impl Reserve {
             }
         }
         reserve.checked_at = Some(export.taken_at);
+        reserve.stalest_backup = stalest_backup(export);
         reserve
     }
 
@@ -58,6 +69,7 @@ impl Reserve {
         let mut risk = Risk {
             unit: unit.clone(),
             is_everything: unit.agents.len() == self.agents,
+            is_down: !unit.agents.is_empty() && !unit.agents.iter().any(|id| export.answers(id)),
             is_uncertain: matches!(verdict, Verdict::CannotTell(_)),
             unplaced: Vec::new(),
             impact,

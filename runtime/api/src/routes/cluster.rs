@@ -6,7 +6,7 @@ use crate::faults::notes::{NOTES, OFFERS_HOARDED};
 use crate::faults::{self, Fault};
 use crate::model::{Event, Window};
 use crate::reserve::{self, Risks};
-use crate::schedulers::{Api, Survey, is_awaited};
+use crate::schedulers::{Survey, absent_schedulers, is_early};
 use crate::view::{
     self, AgentDetail, AgentRow, ClaimRow, Fit, FrameworkDetail, FrameworkRow, List, Masters,
     OfferRow, Overview, Resources, RoleDetail, RoleRow, Search, Shape, Why, WhyQuestion,
@@ -150,9 +150,9 @@ pub fn framework(context: &Context<'_>) -> Result<FrameworkDetail, Stop> {
     let name = context.name(0);
     let next = "A master keeps the last frameworks that ended.";
     let unknown = || {
-        let mut apis = [Api::Marathon, Api::Chronos].into_iter();
-        match apis.find(|api| is_awaited(context, *api)) {
-            Some(api) => Refusal::AwaitsScheduler(api),
+        let mut absent = absent_schedulers(context.cluster);
+        match absent.find(|one| one.name == name || is_early(context)) {
+            Some(scheduler) => scheduler.refusal(context),
             None => Refusal::NotFound(format!("There is no framework {name}."), next.to_string()),
         }
     };

@@ -4,12 +4,13 @@
 //! far, and [`Connection::ask`] returns them in order. A handler must therefore make the same calls
 //! given the same replies.
 
+use super::absent::{absent_schedulers, is_early};
 use crate::answer::{Context, Given, Refusal, Stop};
 use crate::error::{ErrorCode, InvalidField};
 use crate::model::{Cluster, Framework, FrameworkState};
 use crate::query::start;
 use crate::text::ended;
-use crate::time::{Moment, SECOND};
+use crate::time::Moment;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -23,9 +24,6 @@ const MESSAGE_MAX: usize = 2000;
 
 /// The maximum number of other schedulers listed on a page.
 const OTHERS_MAX: usize = 10;
-
-/// For how long a new leader expects the schedulers whose state it stores.
-const AWAITED_MAX: u64 = 30 * SECOND;
 
 /// The REST API that a framework serves at its `webui_url`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -248,18 +246,6 @@ impl Scheduler {
     }
 }
 
-/// Whether the masters store a scheduler with this API that has yet to find the new leader.
-pub(crate) fn is_awaited(context: &Context<'_>, api: Api) -> bool {
-    let cluster = context.cluster;
-    let is_absent = |stored: &String| {
-        let name = stored.split_once('/').map_or("", |(_, name)| name);
-        let mut frameworks = cluster.frameworks().values();
-        Api::of_stored(stored, name) == Some(api) && !frameworks.any(|one| *one.name == *name)
-    };
-    context.request.now.since(cluster.about.elected_at) < AWAITED_MAX
-        && cluster.schedulers.iter().any(is_absent)
-}
-
 /// The calls to one scheduler, and their replies, during one request.
 pub struct Connection<'a> {
     scheduler: Scheduler,
@@ -307,10 +293,10 @@ impl<'a> Connection<'a> {
     /// Like [`Self::open`], but fails if there is no such scheduler.
     pub fn to(context: &Context<'a>, api: Api, selector: &str) -> Result<Connection<'a>, Refusal> {
         let absent = || {
-            if is_awaited(context, api) {
-                Refusal::AwaitsScheduler(api)
-            } else {
-                Refusal::NoScheduler(api, selector.to_string())
+            let mut all = absent_schedulers(context.cluster).filter(|one| one.api == api);
+            match all.find(|one| ["", one.name].contains(&selector) || is_early(context)) {
+                Some(scheduler) => scheduler.refusal(context),
+                None => Refusal::NoScheduler(api, selector.to_string()),
             }
         };
         Connection::open(context, api, selector).ok_or_else(absent)

@@ -5,6 +5,7 @@
 //! types of this module, and every list is bounded. The schedulers write Tepui's own keys and
 //! routes with the same types: see [`Report`]. For a key of Marathon, a field has an alias.
 
+mod absent;
 pub(crate) mod apps;
 mod calendar;
 mod connection;
@@ -31,12 +32,12 @@ pub mod usage;
 pub(crate) mod versions;
 pub mod volumes;
 
+pub(crate) use absent::{AbsentScheduler, absent_schedulers, are_overdue, is_early};
 pub use apps::{
     App, AppDetail, AppsReport, Failure, Hint, History, Instance, InstanceIdentity, LastRun,
     Progress, Service, app,
 };
 pub use calendar::{Calendar, CalendarRow, SLOTS};
-pub(crate) use connection::is_awaited;
 pub use connection::{Api, Call, Calls, Connection, Reply, Scheduler};
 pub use definitions::ListedDefinition;
 pub use deployments::{ChangeReport, Deployment, Step, StepApp};

@@ -98,7 +98,8 @@ impl Survey {
         let mut survey = Survey::default();
         for api in [Api::Marathon, Api::Chronos] {
             let to = Connection::open(context, api, "");
-            if to.map_or_else(|| super::is_awaited(context, api), |to| !to.is_connected()) {
+            let is_absent = || super::absent_schedulers(context.cluster).any(|one| one.api == api);
+            if to.map_or_else(is_absent, |to| !to.is_connected()) {
                 survey.absent.push(api);
             }
         }

@@ -147,7 +147,7 @@ impl Flags {
         // This master's address may have changed since the last start.
         roster.masters.insert(id, registrar.me);
         let list = roster.list();
-        let majority = roster.masters.len() / 2 + 1;
+        let majority = tepui_core::log::quorum(roster.masters.len());
         tracing::info!("this is master {id} of {list}");
         if self.quorum.is_some_and(|quorum| quorum != majority) {
             tracing::warn!("set --quorum={majority}: only 'tepui masters' changes the masters");

@@ -71,7 +71,10 @@ fn given(flags: &Flags) -> BTreeMap<String, String> {
     set("port", flags.port.to_string());
     set("hostname", flags.listen.host_name());
     set("work_dir", flags.work_dir.display().to_string());
-    set("quorum", (flags.masters.len().max(1) / 2 + 1).to_string());
+    set(
+        "quorum",
+        tepui_core::log::quorum(flags.masters.len()).to_string(),
+    );
     let level = flags.logging.logging_level.to_ascii_uppercase();
     set("logging_level", level);
     let per_framework = flags.publish_per_framework_metrics;

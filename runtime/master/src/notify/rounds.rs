@@ -14,6 +14,7 @@ use tepui_api::faults::{self, Fault, NO_LEADER, Severity};
 use tepui_api::time::Moment;
 use tepui_api::{link, view};
 use tepui_core::time::Now;
+use tepui_core::words::some_of;
 use tepui_notify::{CRITICAL_DELAY, Findings, Format, Message, Notifier, Problem, Watch, api};
 use tepui_process::http::client::Expect;
 use tokio::time::{sleep, timeout};
@@ -27,18 +28,23 @@ fn size_of(fault: &Fault) -> u64 {
     if counts_events { 1 } else { fault.count as u64 }
 }
 
-fn findings(found: &problems::Found) -> Findings {
+fn findings(master: &MasterHttp, found: &problems::Found) -> Findings {
     let mut all = found.faults.clone();
     faults::merge(&mut all);
-    let mut problems = Vec::from_iter(all.iter().map(|fault| Problem {
-        condition: fault.id.clone(),
-        subject: match fault.counts_others() {
-            true => Problem::MORE.into(),
-            false => fault.subject().into(),
-        },
-        is_critical: fault.severity == Severity::Critical,
-        size: size_of(fault),
-        text: fault.text.clone(),
+    let mut problems = Vec::from_iter(all.iter().map(|fault| {
+        Problem {
+            condition: fault.id.clone(),
+            subject: match fault.counts_others() {
+                true => Problem::MORE.into(),
+                false => fault.subject().into(),
+            },
+            is_critical: fault.severity == Severity::Critical,
+            size: size_of(fault),
+            hosts: (master.mirror)
+                .read(|cluster| faults::absent_hosts(cluster, &fault.id))
+                .unwrap_or_default(),
+            text: fault.text.clone(),
+        }
     }));
     if all.iter().all(|fault| fault.id != "framework_away") {
         for (api, why) in &found.coverage.unread {
@@ -48,6 +54,7 @@ fn findings(found: &problems::Found) -> Findings {
                     subject: link::to(&[api.things()]),
                     is_critical: false,
                     size: 1,
+                    hosts: Vec::new(),
                     text: format!("The {} cannot be checked: {why}", api.things()),
                 });
             }
@@ -116,12 +123,13 @@ async fn announce(master: &MasterHttp) {
     let Some(found) = problems::find(master).await else {
         return;
     };
+    let findings = findings(master, &found);
     let own = master.clone();
     let reviewed = change(
         master,
         Box::new(move |notifier| {
             let watch = &mut own.mirror.notifications().term.lock().watch;
-            if let Some(message) = watch.review(notifier, &findings(&found), own.clock.now()) {
+            if let Some(message) = watch.review(notifier, &findings, own.clock.now()) {
                 notifier.add_message(message);
             }
             Ok(())
@@ -218,12 +226,14 @@ fn notes(master: &MasterHttp, notifier: &Notifier) -> Vec<Fault> {
         notes.push(note(NOTIFY_FAILS, "The leader's regular ping fails"));
     }
     let now = master.clock.now().wall;
-    if let Some(until) = notifier.silences(now).map(|silence| silence.until).max() {
-        let until = Moment::from(until).near(now.into());
-        notes.push(note(
-            NOTIFY_SILENCED,
-            &format!("Messages about new problems are silenced until {until} UTC"),
-        ));
+    for silence in notifier.silences(now) {
+        let until = Moment::from(silence.until).near(now.into());
+        let problems = match silence.conditions.is_empty() {
+            true => String::from("new problems"),
+            false => some_of(&silence.conditions),
+        };
+        let text = format!("Messages about {problems} are silenced until {until} UTC");
+        notes.push(note(NOTIFY_SILENCED, &text));
     }
     notes
 }
@@ -250,6 +260,7 @@ async fn tell_of_outage(master: &MasterHttp, notifier: &Notifier, outage: &mut O
             subject: String::new(),
             is_critical: true,
             size: 1,
+            hosts: Vec::new(),
             text: format!(
                 "Master {here} finds no leader: {}",
                 view::masters(&cluster).absence()

@@ -178,6 +178,7 @@ fn simulated_case(
     )?;
     write(directory, "before.txt", before)?;
     let mut has_preempted = false;
+    let mut lacks_other_tasks = false;
     let mut risks = Vec::new();
     let truth = match before.accepts(change) {
         Ok(changed) => {
@@ -192,6 +193,7 @@ fn simulated_case(
             if let Some(after) = after {
                 write(directory, "after.txt", &after)?;
                 has_preempted = after.preemptions > before.preemptions;
+                lacks_other_tasks = after.lacks_other_tasks(before, change);
                 truth = after.judge(before, change, &changed);
             }
             truth.or_failure(seen.failure(seen_before, change))
@@ -222,6 +224,7 @@ fn simulated_case(
         features: Vec::new(),
         truth,
         has_preempted,
+        lacks_other_tasks,
         answers,
         risks,
     })
@@ -269,6 +272,18 @@ mod tests {
             (115_247, "a submission that fits only in another region"),
             (116_183, "a job that needs what is held for an app"),
             (119_683, "an app that needs what is held for another one"),
+            (
+                200_577,
+                "a waiting app that has lost a task on the same host",
+            ),
+            (200_911, "a preemptible app with a domain"),
+            (201_179, "victims that depend on the order of claims"),
+            (201_201, "a crashing app beside a forced promotion"),
+            (
+                400_136,
+                "a group that loses the app on which a domain depends",
+            ),
+            (400_559, "victims beside a guarantee that is not met"),
         ];
         for (seed, cause) in seeds {
             results.add_simulated(seed, directory.path()).unwrap();

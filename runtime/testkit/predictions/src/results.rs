@@ -85,6 +85,8 @@ pub(crate) struct Case {
     pub truth: Truth,
     /// Whether the master preempted a task after the change began.
     pub has_preempted: bool,
+    /// See [`State::lacks_other_tasks`](crate::state::State::lacks_other_tasks).
+    pub lacks_other_tasks: bool,
     pub answers: Vec<(Tool, Answer)>,
     /// The statements of [`Tool::Risks`], each with its own outcome.
     pub risks: Vec<(Truth, Answer)>,
@@ -115,6 +117,7 @@ impl Results {
             features,
             truth,
             has_preempted,
+            lacks_other_tasks,
             answers,
             risks,
         } = case;
@@ -125,6 +128,11 @@ impl Results {
             let Some(went_well) = tool.is_kept(&truth) else {
                 continue;
             };
+            // These two also report tasks of other frameworks that do not fit.
+            let reports_others = matches!(tool, Tool::Preview | Tool::WhatIf);
+            let is_confirmed =
+                reports_others && lacks_other_tasks && prediction == Prediction::Wrong;
+            let went_well = went_well && !is_confirmed;
             let score = self.scores.entry(tool).or_default();
             score.cases += 1;
             if !went_well {

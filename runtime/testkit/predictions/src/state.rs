@@ -149,6 +149,19 @@ impl State {
         }
     }
 
+    /// Whether a drain or a loss has left fewer tasks that are not an app's, and do not always
+    /// yield to other work.
+    pub fn lacks_other_tasks(&self, before: &State, change: &Change) -> bool {
+        let count = |export: &Export| {
+            let others = export.frameworks.iter().filter(|one| one.apps().is_none());
+            let tasks = others.flat_map(|one| &one.tasks);
+            let running = tasks.filter(|task| export.answers(&task.agent_id));
+            let roles = running.filter_map(|task| task.role());
+            roles.filter(|role| !export.always_yields(role)).count()
+        };
+        change.host().is_some() && count(&self.export) < count(&before.export)
+    }
+
     fn has_drained(&self, host: &str) -> bool {
         let is_there = |id: &AgentId| self.export.agents[id].info.hostname == host;
         let mut marks = self.export.operator.marks.iter();

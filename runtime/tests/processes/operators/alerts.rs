@@ -12,14 +12,21 @@ use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::fs;
+use std::io::{self, Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::process::Command;
+use std::thread;
 use std::time::Duration;
 use tepui_api::link::encoded;
 use tepui_security::certificates::{self, Authority};
+use tepui_testkit::client::Client;
+use tepui_testkit::node::Node;
 
 const OF_MASTERS: [&str; 2] = ["no_spare_master", "no_leader"];
 const OF_AGENTS: [&str; 3] = ["duplicate_host", "no_agent_in_use", "agents_away"];
-const OF_FRAMEWORKS: [&str; 4] = [
+const OF_REPLICAS: [&str; 1] = ["replica_behind"];
+const OF_FRAMEWORKS: [&str; 5] = [
+    "updates_unacknowledged",
     "framework_away",
     "below_guarantee",
     "drain_late",
@@ -41,9 +48,6 @@ const OF_VOLUMES: [&str; 5] = [
 ];
 const OF_HOSTS: [&str; 2] = ["disk", "network_problem"];
 const OF_CERTIFICATES: [&str; 3] = ["ca_expires", "ca_expired", "certificate_problem"];
-/// No test causes these. A master that answers catches up faster than Prometheus could scrape it,
-/// and a framework that leaves only `TASK_STARTING` unacknowledged does not cause the second.
-const NOT_CAUSED: [&str; 2] = ["replica_behind", "updates_unacknowledged"];
 
 #[test]
 fn no_condition_is_forgotten() {
@@ -55,7 +59,7 @@ fn no_condition_is_forgotten() {
         &OF_VOLUMES,
         &OF_HOSTS,
         &OF_CERTIFICATES,
-        &NOT_CAUSED,
+        &OF_REPLICAS,
     ];
     let all = BTreeSet::from_iter(tepui_api::faults::meanings().map(|(id, _)| id));
     assert_eq!(BTreeSet::from_iter(lists.concat()), all);
@@ -150,6 +154,80 @@ fn masters_that_fail_raise_alerts() {
     }
 }
 
+/// Forwards what one connection sends to `to`, except the large messages between masters.
+fn drop_large_messages(mut from: TcpStream, to: &str) -> io::Result<()> {
+    let mut to = TcpStream::connect(to)?;
+    let (mut answers, mut back) = (to.try_clone()?, from.try_clone()?);
+    thread::spawn(move || {
+        let _ = io::copy(&mut answers, &mut back);
+        back.shutdown(Shutdown::Both)
+    });
+    let mut head = [0; 8];
+    from.read_exact(&mut head)?;
+    to.write_all(&head)?;
+    if !head.starts_with(b"TEPUI") {
+        return io::copy(&mut from, &mut to).map(drop);
+    }
+    loop {
+        from.read_exact(&mut head)?;
+        let mut body = vec![0; u32::from_le_bytes(*head.first_chunk().unwrap()) as usize];
+        from.read_exact(&mut body)?;
+        if body.len() < 2_000 {
+            to.write_all(&[&head[..], &body].concat())?;
+        }
+    }
+}
+
+#[test]
+fn a_master_that_cannot_catch_up_raises_an_alert() {
+    if !available(&["prometheus"]) {
+        return;
+    }
+    let mut cluster = Cluster::new(3, None);
+    let link = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = link.local_addr().unwrap().port();
+    let members = format!("--masters={},3=127.0.0.1:{port}", cluster.members(&[1, 2]));
+    let third = cluster.address(2).to_owned();
+    thread::spawn(move || {
+        for stream in link.incoming().flatten() {
+            let third = third.clone();
+            thread::spawn(move || drop_large_messages(stream, &third));
+        }
+    });
+    for index in 0..3 {
+        let mut command = tepui();
+        command.args(["master", &format!("--id={}", index + 1), &members]);
+        command.args(super::LONG_TIMEOUTS);
+        command.args((index == 2).then(|| format!("--advertise_port={port}")));
+        let directory = cluster.work_dir("master", index);
+        let node = &mut cluster.masters[index];
+        node.command = Node::daemon(command, &node.api.0, &directory).command;
+        node.start();
+    }
+    until("all masters answer", || {
+        (cluster.get(0, "/tepui/v1/masters")?["may_fail"] == 1).then_some(())
+    });
+    cluster.masters[2].kill();
+    let leader = cluster.leading();
+    thread::scope(|scope| {
+        for writer in 0..32 {
+            scope.spawn(move || {
+                for number in 0..330 {
+                    let weight = json!({ "role": format!("r{writer}"), "weight": 2 + number });
+                    let weights = json!({ "weight_infos": [weight] });
+                    let call = json!({ "type": "UPDATE_WEIGHTS", "update_weights": weights });
+                    until("the weight is stored", || {
+                        let answer = Client::default().ask(leader, "/api/v1", Some(&call));
+                        answer.ok().filter(|answer| answer.status == 200)
+                    });
+                }
+            });
+        }
+    });
+    cluster.masters[2].start();
+    Watchers::of(&cluster).see(&OF_REPLICAS);
+}
+
 #[test]
 fn agents_that_fail_raise_alerts() {
     if !available(&["prometheus"]) {
@@ -182,7 +260,7 @@ fn frameworks_that_do_not_answer_raise_alerts() {
     let mut deaf = super::subscribe(&cluster);
     deaf.acknowledges = false;
     deaf.launch(&[task("t", "sleep 1000", &little())]);
-    deaf.until_any("t");
+    deaf.until("t", "TASK_RUNNING");
     // A frozen agent cannot end its drain.
     cluster.agents[0].signal(Signal::SIGSTOP);
     let grace = json!({ "nanoseconds": 1_000_000_000 });

@@ -28,12 +28,12 @@ fn subscribe(cluster: &Cluster) -> Framework {
     Framework::subscribe(cluster.leading(), &info)
 }
 
+/// With these, a busy host does not cause an election. A killed leader is still replaced at once.
+const LONG_TIMEOUTS: [&str; 2] = ["--log_lease_timeout=5secs", "--log_election_timeout=6secs"];
+
 /// Three masters and an agent. The agent is in use, and the leader shows that all masters answer.
 pub fn start() -> Cluster {
-    // Use long timeouts, so that a busy host does not cause an election. A killed leader is still
-    // replaced immediately.
-    let timeouts = ["--log_lease_timeout=5secs", "--log_election_timeout=6secs"];
-    let mut cluster = Cluster::with_masters(3, &timeouts);
+    let mut cluster = Cluster::with_masters(3, &LONG_TIMEOUTS);
     cluster.add_agent(&["--resources=cpus:4;mem:1024;disk:1024"]);
     until("the agent is in use", || {
         let agents = cluster.get(0, "/tepui/v1/agents")?;

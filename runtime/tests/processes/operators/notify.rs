@@ -48,9 +48,13 @@ impl Hook {
                     .read_to_string(&mut body)
                     .is_ok()
                 {
+                    // Healthchecks answers like this for a check that does not exist.
+                    let response = match head.contains(" /deleted") {
+                        true => "HTTP/1.1 200 OK\r\nContent-Length: 14\r\n\r\nOK (not found)",
+                        false => "HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n",
+                    };
                     received.lock().unwrap().push(Received { head, body });
-                    let response = b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n";
-                    let _ = reader.get_mut().write_all(response);
+                    let _ = reader.get_mut().write_all(response.as_bytes());
                 }
             }
         });
@@ -135,6 +139,8 @@ fn a_silence_holds_a_problem_back_and_the_leader_pings() {
     let hook = Hook::start();
     cluster.says(0, &["notify", "add", &hook.url("hook")]);
     cluster.says(0, &["notify", "delay", "1s"]);
+    cluster.says(0, &["notify", "ping", &hook.url("deleted")]);
+    super::trouble::shows(&cluster, 0, &["notify"], "does not know this check");
     cluster.says(0, &["notify", "ping", &hook.url("ping")]);
     until("the ping arrives", || hook.requests("ping").pop());
     cluster.says(0, &["notify", "silence", "agents_away"]);

@@ -2,6 +2,7 @@
 
 use super::trouble::{define, shows};
 use crate::support::cluster::Cluster;
+use crate::support::needs::{apart, available};
 use crate::support::secure::SecureCluster;
 use crate::support::until;
 use serde_json::{Value, json};
@@ -83,6 +84,8 @@ fn all_tools_name_what_depends_on_a_host() {
         "{risks}"
     );
     assert!(risks.contains("its only master is lost"), "{risks}");
+    let metrics = cluster.operator().get(cluster.master(), "/metrics").text();
+    assert!(metrics.contains("\ntepui_backup_age_seconds "), "{metrics}");
     let lose = format!("--lose={}", cluster.hosts[0].ip);
     let (code, text) = printed(&cluster, &["rehearse", &lose, "--runs=1", "--at-least=0"]);
     assert!(code == 1 && text.contains("no leader"), "{text}");
@@ -106,6 +109,72 @@ fn all_tools_name_what_depends_on_a_host() {
         ran.status.success() && !format!("{ran:?}").contains("shop"),
         "{ran:?}"
     );
+}
+
+#[test]
+fn all_tools_know_the_only_load_balancer() {
+    let name = "all_tools_know_the_only_load_balancer";
+    if !available(&["haproxy"]) || !apart(module_path!(), name, "") {
+        return;
+    }
+    let mut cluster = SecureCluster::start(&["--network=none"]);
+    cluster.join("agent", &["--names=edge"]);
+    let web = json!({
+        "id": "/web", "cmd": "sleep 600", "cpus": 0.1, "mem": 32,
+        "publish": [{ "domain": "shop.test", "tls": "none" }],
+        "constraints": [["hostname", "IS", cluster.hosts[0].ip]],
+    });
+    let file = cluster.path("web.json").display().to_string();
+    fs::write(&file, web.to_string()).unwrap();
+    let exits = |words: &[&str], wanted: i32| {
+        until(&format!("{words:?} exits with {wanted}"), || {
+            let (code, text) = printed(&cluster, words);
+            (code == wanted).then(|| Vec::from_iter(text.split_whitespace()).join(" "))
+        })
+    };
+    exits(&["run", &file, "--yes"], 0);
+    exits(&["check", "route_not_served"], 2);
+    let domains = exits(&["domains"], 0);
+    assert!(!domains.contains("conflict"), "{domains}");
+
+    // The registration of a removed load balancer lasts a while longer.
+    let first = cluster.hosts[0].ip.clone();
+    exits(&["balancer", "add", &first, "--yes"], 0);
+    exits(&["check", "route_not_served"], 0);
+    exits(&["balancer", "remove", &first, "--yes"], 0);
+    exits(&["balancer", "add", "edge", "--yes"], 0);
+    exits(&["check", "route_not_served"], 0);
+    for (words, code) in [
+        (&["risks", "edge"][..], 0),
+        (&["rehearse", "--lose=edge", "--runs=1"], 1),
+        (&["plan", "what-if", "--from", "--lose=edge"], 2),
+        (&["hosts", "remove", "edge", "--dry-run"], 0),
+    ] {
+        let text = exits(words, code);
+        let stops = "shop.test stops answering until a load balancer runs again";
+        assert!(text.contains(stops), "{words:?}: {text}");
+    }
+    let revoked = exits(&["hosts", "revoke", "edge", "--yes"], 0);
+    assert!(revoked.contains("tepui balancer add"), "{revoked}");
+    exits(&["check", "route_not_served"], 2);
+}
+
+#[test]
+fn a_preview_says_that_an_app_leaves_the_cluster_network() {
+    // Without an agent, the network changes nothing on this machine.
+    let cluster = Cluster::with_masters(1, &[]);
+    let _service = cluster.service(&[]);
+    until("the network is enabled", || {
+        let words = ["network", "enable", "--tunnel=vxlan", "--no-wait", "--yes"];
+        cluster.run(0, &words).status.success().then_some(())
+    });
+    let mut app = json!({ "id": "/web", "cmd": "sleep 600", "instances": 0 });
+    let file = cluster.path("web.json").display().to_string();
+    fs::write(&file, app.to_string()).unwrap();
+    app["networks"] = json!([{ "mode": "container" }]);
+    define(&cluster, &app);
+    let preview = cluster.says(0, &["run", &file, "--dry-run"]);
+    assert!(preview.contains("Leaves the cluster network"), "{preview}");
 }
 
 #[test]

@@ -91,6 +91,11 @@ fn a_migration_needs_only_the_permissions_for_its_app() {
     assert_eq!(output.status.code(), Some(3), "{output:?}");
     assert_eq!(output.stdout, b"live sesame\n\xffend", "{output:?}");
     contains(&String::from_utf8_lossy(&output.stderr), "\nwarning\n");
+    fs::write(cluster.path("dump"), "select 1;").unwrap();
+    let dump = fs::File::open(cluster.path("dump")).unwrap();
+    let output = migrate(&ci, "true").stdin(dump).output().unwrap();
+    let errors = String::from_utf8_lossy(&output.stderr);
+    contains(&errors, "does not get your standard input");
     for token in [
         principal("no-secret", "--apps /shop/api"),
         principal("no-app", "--apps /bank/% --jobs % --secrets %"),
@@ -111,7 +116,7 @@ fn a_migration_needs_only_the_permissions_for_its_app() {
     });
     assert_eq!(cluster.says(&["jobs", "--json"]).trim(), "");
     let tasks = cluster.says(&["tasks", "task:tepui-run", "-o", "name"]);
-    assert_eq!(tasks.lines().count(), 2, "each ran once: {tasks}");
+    assert_eq!(tasks.lines().count(), 3, "each ran once: {tasks}");
 }
 
 #[test]

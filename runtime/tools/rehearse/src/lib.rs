@@ -195,7 +195,7 @@ fn conclude(
     }
     let remedies = match shown.wrong {
         None | Some(RunFailure::Broken(_) | RunFailure::Refused(_)) => Vec::new(),
-        Some(_) if rehearsal.hidden_victims.is_some() => Vec::new(),
+        Some(_) if rehearsal.unsimulated_capacity.is_some() => Vec::new(),
         Some(_) => remedies::find(runner, change, &rehearsal.failed()),
     };
     let assumed = words::assumed(runner.cluster, change, shown);
@@ -260,7 +260,7 @@ fn verdict(rehearsal: &Rehearsal, runs: u64) -> (&'static str, u8) {
     let shown = rehearsal.shown();
     match shown.wrong {
         Some(RunFailure::Broken(_)) => ("simulation_failed", runs::BROKEN),
-        Some(_) if rehearsal.hidden_victims.is_some() => ("cannot_tell", CANNOT_TELL),
+        Some(_) if rehearsal.unsimulated_capacity.is_some() => ("cannot_tell", CANNOT_TELL),
         Some(RunFailure::Site(_)) => ("site_fails", code::FAILED),
         Some(RunFailure::NotDone(_)) => ("not_done", code::FAILED),
         Some(RunFailure::Failed(_)) => ("deployment_failed", code::FAILED),

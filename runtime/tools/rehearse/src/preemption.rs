@@ -13,7 +13,7 @@ use tepui_core::ids::{AgentId, FrameworkId};
 use tepui_core::master::leading::{EndedTaskPart, TaskPart};
 use tepui_core::model::Reason;
 use tepui_core::resources::Role;
-use tepui_export::{Export, Framework, Task};
+use tepui_export::{Claim, Export, Framework, Task};
 use tepui_process::cli::Failure;
 use tepui_services::placement::needs_by_default;
 use tepui_services::{App, PathId};
@@ -48,32 +48,46 @@ pub fn mark(cluster: &mut Cluster, roles: &[Role]) -> Result<(), Failure> {
     Ok(())
 }
 
+/// The apps whose instances the change may have to start.
+fn starting<'a>(cluster: &'a Cluster, change: &'a Change) -> impl Iterator<Item = &'a App> {
+    let existing = cluster.apps.iter();
+    let moved =
+        existing.filter(|(id, _)| change.removes_hosts() || change.concerns(id, cluster, 1));
+    let moved = moved.map(|(_, service)| service.app());
+    moved.chain(change.orders.after.values())
+}
+
+fn can_claim(app: &App) -> bool {
+    let needs = needs_by_default(&Arc::new(app.clone()));
+    needs.claimed_amounts().is_some()
+}
+
 /// Whether all work that the change may have to start can take capacity from preemptible roles.
 /// `export` has the marks.
 fn preempts_freely(export: &Export, cluster: &Cluster, change: &Change) -> bool {
     let is_unmarked =
         |role: Option<&Role>| role.is_some_and(|role| !export.operator.is_preemptible(role));
-    let existing = cluster.apps.iter();
-    let moved =
-        existing.filter(|(id, _)| change.removes_hosts() || change.concerns(id, cluster, 1));
-    let mut apps = moved
-        .map(|(_, service)| service.app())
-        .chain(change.orders.after.values());
-    let can_claim = |app: &App| {
-        let needs = needs_by_default(&Arc::new(app.clone()));
-        needs.claimed_amounts().is_some()
-    };
-    apps.all(|app| is_unmarked(cluster.role_of(app)) && can_claim(app))
+    starting(cluster, change).all(|app| is_unmarked(cluster.role_of(app)) && can_claim(app))
         && (change.orders.jobs.is_empty() || is_unmarked(cluster.jobs_role()))
 }
 
-/// Removes the claims whose held capacity the master would give to the change.
-pub fn drop_yielding_claims(export: &mut Export, cluster: &Cluster, change: &Change) {
-    if !export.claims.is_empty() && preempts_freely(export, cluster, change) {
-        let mut claims = std::mem::take(&mut export.claims);
-        claims.retain(|claim| !export.always_yields(&claim.role));
-        export.claims = claims;
+/// The claims without the holds whose capacity the master would give to the change.
+pub fn firm_claims(export: &Export, cluster: &Cluster, change: &Change) -> Vec<Claim> {
+    let mut claims = export.claims.clone();
+    if claims.is_empty() {
+        return claims;
     }
+    if preempts_freely(export, cluster, change) {
+        claims.retain(|claim| !export.always_yields(&claim.role));
+    }
+    if change.orders.jobs.is_empty() && starting(cluster, change).all(can_claim) {
+        let of_apps = cluster.framework_of_apps().map(|one| &one.info.id);
+        let others = claims.iter_mut();
+        for claim in others.filter(|claim| Some(&claim.framework_id) != of_apps) {
+            claim.held.retain(|id, _| !claim.gathering.contains(id));
+        }
+    }
+    claims
 }
 
 /// Leaves only the scheduler of apps and the preemptible tasks in a copy of the cluster. Apps that
@@ -232,10 +246,8 @@ pub fn assumed(cluster: &Cluster, change: &Change) -> Vec<String> {
     }
     let of_apps = cluster.framework_of_apps().map(|one| &one.info.id);
     let mut holding = Vec::new();
-    let is_free = !export.claims.is_empty() && preempts_freely(export, cluster, change);
-    for claim in &export.claims {
-        let yields = is_free && export.always_yields(&claim.role);
-        if claim.has_holds() && !yields && Some(&claim.framework_id) != of_apps {
+    for claim in &firm_claims(export, cluster, change) {
+        if claim.has_holds() && Some(&claim.framework_id) != of_apps {
             holding.push(export.claimant(claim));
         }
     }

@@ -44,8 +44,8 @@ pub struct Rehearsal {
     pub notes: Vec<String>,
     /// Why the verdict cannot be "Fits", even if all runs pass.
     pub uncertainties: Vec<String>,
-    /// Set if the failed runs prove nothing, because hidden tasks may be preempted.
-    pub hidden_victims: Option<String>,
+    /// Set if the failed runs prove nothing, because the change may get capacity that they lack.
+    pub unsimulated_capacity: Option<String>,
     /// A sentence about the apps that the change removes.
     removal: Option<String>,
 }
@@ -137,8 +137,10 @@ impl Rehearsal {
         let is_stuck = wrong > 0 && failed.clone().all(lacks_capacity);
         let stuck = failed.next().filter(|_| is_stuck);
         Rehearsal {
-            hidden_victims: stuck
-                .and_then(|run| rivals::hidden_victims(runner.cluster, &change, run.seed)),
+            unsimulated_capacity: stuck.and_then(|run| {
+                rivals::hidden_victims(runner.cluster, &change, run.seed)
+                    .or_else(|| rivals::held_for_jobs(runner.cluster, &change, run.seed))
+            }),
             count: runs.len(),
             uncertainties: uncertainties::find(runner.cluster, &change, runs.len()),
             removal: words::removal(runner.cluster, &change),
@@ -255,7 +257,7 @@ impl Rehearsal {
     }
 
     pub fn answer(&self) -> String {
-        if let Some(why) = &self.hidden_victims {
+        if let Some(why) = &self.unsimulated_capacity {
             return format!("Cannot tell. {why}");
         }
         let run = self.shown();

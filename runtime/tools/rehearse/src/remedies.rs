@@ -7,7 +7,6 @@ use crate::words::{some, time};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tepui_api::text::counted;
-use tepui_capacity::impact::Finding;
 use tepui_core::placement::Dimension;
 use tepui_core::resources::Role;
 use tepui_plan::cluster::amount_in_words;
@@ -23,9 +22,8 @@ const ADDED: [usize; 9] = [1, 2, 3, 4, 6, 8, 16, 32, 64];
 /// user. `failed` lists the failed runs, starting with the one that is shown to the user.
 pub fn find(runner: &Runner<'_>, change: &Change, failed: &[&RunResult]) -> Vec<String> {
     let run = failed[0];
-    let findings = runner.site.impact(change, run.seed).findings();
     if let Some(RunFailure::Site(_)) = run.wrong {
-        let fatal = findings.into_iter().filter(Finding::is_fatal);
+        let fatal = runner.site.fatal(change, run.seed).into_iter();
         return fatal.map(|finding| finding.remedy).collect();
     }
     if let Some(advice) =

@@ -99,6 +99,17 @@ pub fn hidden_victims(cluster: &Cluster, change: &Change, seed: u64) -> Option<S
     is_open.then(|| format!("{gap} The change fits only if some of it is stopped."))
 }
 
+/// Returns a sentence if a job of the change fits into held capacity. Its scheduler may let it
+/// fill that gap, but the runs never do.
+pub fn held_for_jobs(cluster: &Cluster, change: &Change, seed: u64) -> Option<String> {
+    change.orders.jobs.first()?;
+    let mut verdicts = verdicts(cluster, change, &[seed])?.into_iter();
+    verdicts.find_map(|verdict| match verdict {
+        Verdict::CannotTell(why @ Uncertainty::Held(_)) => Some(why.to_string()),
+        _ => None,
+    })
+}
+
 /// An app for which the master holds capacity that the change could take. In the runs, that
 /// capacity is free until the app claims it again, and the master may then choose other agents.
 fn app_with_hold<'a>(cluster: &'a Cluster, change: &Change) -> Option<&'a str> {

@@ -74,7 +74,7 @@ fn copy(cluster: &Cluster, change: &Change, seed: u64) -> Export {
         simulated.contains(id.as_str()) || !cluster.apps.contains_key(id.as_str())
     };
     export.operator.preemptible.extend(change.marked.clone());
-    crate::preemption::drop_yielding_claims(&mut export, cluster, change);
+    export.claims = crate::preemption::firm_claims(&export, cluster, change);
     crate::preemption::retain_victims(&mut export, &keeps);
     (export.retain_apps(&keeps)).expect("the scheduler was restored from these entries");
     if !crate::uncertainties::lists_all_secrets(&export) {

@@ -3,7 +3,7 @@
 
 use crate::change::Change;
 use crate::cluster::Cluster;
-use tepui_capacity::impact::{Finding, Impact};
+use tepui_capacity::impact::{Finding, Impact, Stop};
 use tepui_capacity::{Capacity, Outage, runs_without_retry};
 use tepui_core::ids::AgentId;
 use tepui_core::words::some_of;
@@ -14,16 +14,35 @@ pub struct Site {
     drain: Impact,
     /// In the order of [`Change::losses`].
     losses: Vec<Impact>,
+    /// Set if the change stops an app on which the domain of another one depends.
+    orphans: Option<Finding>,
 }
 
 fn agents(cluster: &Cluster, machines: &[usize]) -> Vec<AgentId> {
     Vec::from_iter(machines.iter().map(|one| cluster.agent_ids[*one].clone()))
 }
 
+fn orphans(cluster: &Cluster, change: &Change) -> Option<Finding> {
+    let mut after = change.orders.after.values();
+    after.find(|app| app.instances == 0)?;
+    let scheduler = cluster.framework_of_apps()?.info.id.as_ref()?;
+    let mut capacity = Capacity::of(&cluster.export).ok()?;
+    let mut stops = Vec::new();
+    for request in change.orders.requests()? {
+        stops.extend(capacity.orphaned(scheduler, &request).ok()?);
+    }
+    stops.retain(|stop| !change.orders.after.contains_key(&stop.app));
+    Stop::of_orphans(&stops).filter(|finding| finding.is_severe)
+}
+
 impl Site {
     pub fn of(cluster: &Cluster, change: &Change) -> Site {
+        let orphans = orphans(cluster, change);
         if !change.removes_hosts() {
-            return Site::default();
+            return Site {
+                orphans,
+                ..Site::default()
+            };
         }
         let Ok(mut capacity) = Capacity::of(&cluster.export) else {
             return Site::default();
@@ -40,6 +59,7 @@ impl Site {
         };
         let losses = change.losses.iter();
         Site {
+            orphans,
             drain: impact(&change.drain.machines, drain),
             losses: (losses.map(|hosts| impact(&hosts.machines, Outage::Loss))).collect(),
         }
@@ -51,15 +71,18 @@ impl Site {
         index.map_or(&self.drain, |index| &self.losses[index])
     }
 
-    /// Says how the run with this seed takes the leader or the last load balancer, if it does.
+    /// The findings for which the run with this seed fails, whatever happens in it.
+    pub fn fatal(&self, change: &Change, seed: u64) -> Vec<Finding> {
+        let mut findings = self.impact(change, seed).findings();
+        findings.retain(Finding::is_fatal);
+        findings.extend(self.orphans.clone());
+        findings
+    }
+
+    /// Says how the site fails in the run with this seed, if it does.
     pub fn failure(&self, change: &Change, seed: u64) -> Option<String> {
-        let findings = self.impact(change, seed).findings().into_iter();
-        let fatal = Vec::from_iter(
-            findings
-                .filter(Finding::is_fatal)
-                .map(|finding| finding.text),
-        );
-        (!fatal.is_empty()).then(|| fatal.join(" "))
+        let texts = Vec::from_iter(self.fatal(change, seed).into_iter().map(|one| one.text));
+        (!texts.is_empty()).then(|| texts.join(" "))
     }
 }
 

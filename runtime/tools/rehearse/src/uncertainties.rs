@@ -182,12 +182,14 @@ fn failing(change: &Change, service: &Service) -> Option<String> {
     (is_unknown && starts_current).then(|| Uncertainty::Failures(name(service)).to_string())
 }
 
-/// Returns an uncertainty if the app's claim pauses while capacity is held for preemptible work. In
+/// Returns an uncertainty if the app's claim pauses while capacity is held that apps may take. In
 /// the runs, that capacity is free from the start.
 fn paused_claim(cluster: &Cluster, change: &Change, service: &Service) -> Option<String> {
     let export = &cluster.export;
     let mut claims = export.claims.iter();
-    let has_holds = claims.any(|claim| claim.has_holds() && export.always_yields(&claim.role));
+    let has_holds = claims.any(|claim| {
+        claim.has_holds() && (export.always_yields(&claim.role) || !claim.gathering.is_empty())
+    });
     let id = service.app().id.as_str();
     if !has_holds || change.orders.new_versions.contains(id) {
         return None;

@@ -161,9 +161,7 @@ impl Document {
     /// The beginning of the text.
     #[must_use]
     pub fn head(&self) -> &str {
-        let text = self.text();
-        let mut ends = (0..=HEAD_BYTES.min(text.len())).rev();
-        &text[..ends.find(|end| text.is_char_boundary(*end)).unwrap_or(0)]
+        tepui_core::words::start(self.text(), HEAD_BYTES)
     }
 
     /// Whether the text begins like a JSON object or array.

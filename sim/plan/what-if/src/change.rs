@@ -126,10 +126,12 @@ impl FromStr for Loss {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Loss, String> {
-        let parts = text.split_once('=');
-        let (field, value) = parts.ok_or_else(|| {
-            format!("'{text}' does not name machines: write rack=r1, zone=z1 or host=NAME")
-        })?;
+        let (field, value) = text.split_once('=').unwrap_or(("host", text));
+        if text.trim().is_empty() {
+            return Err(format!(
+                "'{text}' names no machine: write HOST, rack=r1 or zone=z1"
+            ));
+        }
         Ok(Loss {
             field: field.trim().to_owned(),
             value: value.trim().to_owned(),
@@ -425,7 +427,8 @@ mod tests {
         same::<Growth>("a+b+10");
         same::<QuotaChange>("web:cpus=1.5,mem=2048,max.cpus=3");
         same::<WeightChange>("web=2.5");
-        assert!("rack".parse::<Loss>().is_err());
+        assert!("".parse::<Loss>().is_err());
+        assert_eq!("h3".parse::<Loss>().unwrap().to_string(), "host=h3");
         assert!("m*0".parse::<Addition>().is_err());
         assert!("web*0.5".parse::<Growth>().is_err() && "web".parse::<Growth>().is_err());
         assert!("web:ports=1".parse::<QuotaChange>().is_err());

@@ -193,6 +193,7 @@ fn steps_keep_their_order_and_their_volumes_under_random_faults() {
 #[test]
 fn a_greedy_team_delays_neither_apps_nor_backups_nor_certificates_of_another() {
     let probes = [
+        "claims.holding",
         "teams.replaced",
         "teams.started",
         "teams.backed-up",

@@ -117,8 +117,12 @@ impl Leading {
         if let Some(quota) = quotas.get(&own) {
             wanted = capped(&wanted, &reduced(&quota.limits, &allocator.consumed(&own)));
         }
-        // This applies to a firm hold too. Its plan counts open offers as free, but they may be
-        // accepted.
+        if held.is_firm && held.has_victims {
+            // Without the preemption, no guarantee would have had these resources either.
+            return wanted;
+        }
+        // This applies to other firm holds too. Their plan counts open offers as free, but they may
+        // be accepted.
         let mut surplus = Limits::NONE;
         for (name, milli) in self.unmet_guarantees(key).iter() {
             let free = allocator.free_unreserved().milli(name) + freed.milli(name);

@@ -223,7 +223,11 @@ impl Leading {
             plan
         } else if self.can_ever_fit(key, &mut visits) {
             self.take_vacancies(key);
-            self.make_plan(key, &mut visits, draft, now)
+            if self.claims[key].claim.takes_only_own {
+                self.plan_of_own(key)
+            } else {
+                self.make_plan(key, &mut visits, draft, now)
+            }
         } else if self.agents.len() == 0 || !self.agents.recovered().is_empty() {
             Plan::nothing(ClaimState::Waiting, None)
         } else {
@@ -305,6 +309,21 @@ impl Leading {
         has_surplus.then_some(plan)
     }
 
+    /// Keeps the complete holds that a claim has, up to its count.
+    fn plan_of_own(&self, key: Key) -> Plan {
+        let mut plan = Plan::nothing(ClaimState::Waiting, None);
+        let mut left = self.claims[key].claim.count;
+        for (agent, held) in self.claims.holds_of(key) {
+            let parts = held.parts.min(left);
+            if parts > 0 && held.is_complete() {
+                left -= parts;
+                let is_firm = true;
+                plan.holds.insert(agent, Planned { parts, is_firm });
+            }
+        }
+        plan
+    }
+
     fn make_plan(&mut self, key: Key, visits: &mut usize, draft: &mut Draft, now: Time) -> Plan {
         let can_gather = self.gather_limit(key).is_some();
         let can_hold = can_gather || self.may_take_held(key);
@@ -318,10 +337,15 @@ impl Leading {
             return Plan::nothing(ClaimState::OverQuota, Some(now + POLL));
         };
         let fair_at = self.fair_turn(key, now);
-        if need.preempt_max == 0 && (!can_hold || fair_at.is_some()) {
+        let turn_at = fair_at.filter(|_| need.preempt_max == 0);
+        if (need.preempt_max == 0 && !can_hold) || (turn_at.is_some() && !self.may_take_held(key)) {
             return Plan::nothing(ClaimState::Waiting, fair_at);
         }
         let mut survey = Survey::new(self, key, &usage, now);
+        if turn_at.is_some() {
+            // The other frameworks get no offer of held capacity, so they need no turn at it.
+            survey.keep_idle_holds(self);
+        }
         need.free_max = survey.free_max.clone();
         need.fruitless_max = FRUITLESS_MAX;
         let mut candidates = BTreeMap::new();
@@ -340,7 +364,7 @@ impl Leading {
                 })
             });
         *visits += self.agents.len();
-        let mut plan = Plan::nothing(ClaimState::Waiting, None);
+        let mut plan = Plan::nothing(ClaimState::Waiting, turn_at);
         let fruitless = &mut self.claims.standing_mut(key).fruitless;
         if choice.fruitless.len() >= FRUITLESS_MAX && choice.parts() < need.count {
             fruitless.extend(choice.fruitless.iter().map(|site| survey.agents[*site]));

@@ -264,6 +264,9 @@ pub struct Held {
     pub is_final: bool,
     /// The amounts in the last offer. The hold is offered again once it has more.
     pub shown: Quantities,
+    /// Whether tasks were stopped for it.
+    #[serde(default)]
+    pub has_victims: bool,
 }
 
 impl Held {

@@ -160,10 +160,7 @@ impl Survey {
         let mut harmless = None;
         for (index, (agent, site)) in self.agents.iter().zip(&self.sites).enumerate() {
             let amounts = &standing.claim.amounts;
-            let mut holds = leading.claims.holds_on(*agent);
-            if !site.available.contains(amounts)
-                || !holds.any(|(other, held)| other != self.key && !held.is_firm)
-            {
+            if !site.available.contains(amounts) || !leading.has_idle_hold(*agent, self.key) {
                 continue;
             }
             *visits += leading.tasks.on_agent(*agent).len();
@@ -175,6 +172,15 @@ impl Survey {
             }
         }
         harmless
+    }
+
+    /// Leaves capacity only on the agents on which it is being gathered for another claim.
+    pub fn keep_idle_holds(&mut self, leading: &Leading) {
+        for (agent, site) in self.agents.iter().zip(&mut self.sites) {
+            if !leading.has_idle_hold(*agent, self.key) {
+                site.available = Quantities::ZERO;
+            }
+        }
     }
 
     pub fn exclude(&mut self, site: usize) {
@@ -236,6 +242,11 @@ impl Survey {
 }
 
 impl Leading {
+    fn has_idle_hold(&self, agent: AgentIndex, except: Key) -> bool {
+        let mut holds = self.claims.holds_on(agent);
+        holds.any(|(other, held)| other != except && !held.is_firm)
+    }
+
     pub(super) fn is_long_running(&self, framework: FrameworkIndex) -> bool {
         let framework = self.frameworks.get(framework);
         framework.is_some_and(|framework| framework.info.capabilities.long_running)

@@ -2,18 +2,18 @@
 //!
 //! Waiting work would take them before the scheduler of apps has even received the task's status.
 //! So they stay allocated to that framework as a *vacancy*, until a claim takes them over or no
-//! claim lists their agent in [`Claim::replaces`](crate::model::Claim::replaces).
+//! claim lists that task in [`Claim::replaces`](crate::model::Claim::replaces).
 
 use super::super::tasks::role_of;
 use super::super::{Leading, Timer};
 use super::standing::Key;
-use crate::ids::AgentId;
+use crate::ids::{AgentId, TaskId};
 use crate::master::arena::{AgentIndex, FrameworkIndex, TaskIndex};
 use crate::model::VACANCY_MAX;
 use crate::placement::parts_in;
 use crate::resources::{Quantities, Resources, Role};
 use crate::time::Time;
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
@@ -24,6 +24,7 @@ const REVIEW_AFTER: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Vacancy {
     pub framework: FrameworkIndex,
+    task_id: TaskId,
     pub role: Role,
     pub resources: Resources,
     since: Time,
@@ -61,7 +62,7 @@ impl Leading {
             let is_common = kind.reservations.is_empty() && kind.disk.is_none() && !kind.revocable;
             is_common && item.value.scalar().is_some()
         });
-        let framework = task.framework;
+        let (framework, task_id) = (task.framework, task.info.task_id.clone());
         if resources.is_empty() || !self.allocation.charge(framework, agent, &role, &resources) {
             return;
         }
@@ -72,6 +73,7 @@ impl Leading {
             .or_default()
             .push(Vacancy {
                 framework,
+                task_id,
                 role,
                 resources,
                 since: now,
@@ -110,17 +112,14 @@ impl Leading {
     pub(in super::super) fn review_vacancies(&mut self, now: Time) {
         let mut needed = BTreeSet::new();
         for (_, standing) in self.claims.iter() {
-            let agents = standing.claim.replaces.iter();
-            let agents = agents.filter_map(|id| self.agents.find(id));
-            needed.extend(agents.map(|agent| (standing.framework, agent)));
+            let tasks = standing.claim.replaces.iter();
+            needed.extend(tasks.map(|task| (standing.framework, task.task_id.clone())));
         }
-        for (agent, vacancies) in &mut self.claims.vacancies {
-            for vacancy in vacancies {
-                if needed.contains(&(vacancy.framework, *agent))
-                    && now < vacancy.since + VACANCY_MAX
-                {
-                    vacancy.review_at = now + REVIEW_AFTER;
-                }
+        for vacancy in self.claims.vacancies.values_mut().flatten() {
+            if needed.contains(&(vacancy.framework, vacancy.task_id.clone()))
+                && now < vacancy.since + VACANCY_MAX
+            {
+                vacancy.review_at = now + REVIEW_AFTER;
             }
         }
         self.end_vacancies(|vacancy| vacancy.review_at <= now);
@@ -137,45 +136,51 @@ impl Leading {
     pub(super) fn take_vacancies(&mut self, key: Key) {
         let standing = &self.claims[key];
         let framework = standing.framework;
-        let agents = standing.claim.replaces.iter();
-        for agent in BTreeSet::from_iter(agents.filter_map(|id| self.agents.find(id))) {
-            let is_own = |vacancy: &Vacancy| vacancy.framework == framework;
-            let claim = &self.claims[key].claim;
-            let id = &self.agents[agent].id;
-            let ended = claim.replaces.iter().filter(|one| *one == id).count();
-            let ended = u32::try_from(ended).unwrap_or(u32::MAX);
-            let vacancies = self.claims.vacancies.get(&agent).into_iter().flatten();
-            let mut own = vacancies.filter(|vacancy| is_own(vacancy)).peekable();
-            if own.peek().is_none() {
+        let mut by_agent: BTreeMap<AgentIndex, BTreeSet<TaskId>> = BTreeMap::new();
+        for task in &standing.claim.replaces {
+            let agent = self.agents.find(&task.agent_id);
+            if let Some(agent) = agent.filter(|it| self.claims.vacancies.contains_key(it)) {
+                let tasks = by_agent.entry(agent).or_default();
+                tasks.insert(task.task_id.clone());
+            }
+        }
+        for (agent, tasks) in by_agent {
+            let is_own = |vacancy: &Vacancy| {
+                vacancy.framework == framework && tasks.contains(&vacancy.task_id)
+            };
+            let mut sum = Quantities::ZERO;
+            let mut ended = 0;
+            for vacancy in self.claims.vacancies[&agent].iter().filter(|it| is_own(it)) {
+                sum.add(&vacancy.resources.quantities());
+                ended += 1;
+            }
+            if ended == 0 {
                 continue;
             }
-            let mut sum = Quantities::ZERO;
-            own.for_each(|vacancy| sum.add(&vacancy.resources.quantities()));
+            let claim = &self.claims[key].claim;
             let held = self.claims.hold(key, agent).map_or(0, |held| held.parts);
             let parts = parts_in(&sum, &claim.amounts).clamp(1, ended);
             let parts = held.saturating_add(parts).min(claim.count).max(held);
             self.claims.put_hold(key, agent, parts, true);
-            // The other vacancies on the agent may be those of other apps.
-            while let Some(index) = self.nearest_vacancy(key, agent) {
+            // The other vacancies wait for the claim's next parts.
+            while let Some(index) = self.next_vacancy(key, agent, &is_own) {
                 self.end_vacancy(agent, index);
                 self.take_free(key, agent);
             }
         }
     }
 
-    /// The vacancy of the claim's framework that is most like one part of the claim, if its hold
-    /// on the agent lacks anything.
-    fn nearest_vacancy(&self, key: Key, agent: AgentIndex) -> Option<usize> {
+    /// One of the claim's own vacancies, if its hold on the agent lacks anything.
+    fn next_vacancy(
+        &self,
+        key: Key,
+        agent: AgentIndex,
+        is_own: &dyn Fn(&Vacancy) -> bool,
+    ) -> Option<usize> {
         if self.claims.hold(key, agent)?.is_complete() {
             return None;
         }
-        let standing = &self.claims[key];
-        let vacancies = self.claims.vacancies.get(&agent)?.iter().enumerate();
-        let own = vacancies.filter(|(_, vacancy)| vacancy.framework == standing.framework);
-        let is_different =
-            |vacancy: &Vacancy| vacancy.resources.quantities() != standing.claim.amounts;
-        let (index, _) = own.min_by_key(|(_, vacancy)| is_different(vacancy))?;
-        Some(index)
+        self.claims.vacancies.get(&agent)?.iter().position(is_own)
     }
 
     fn end_vacancy(&mut self, agent: AgentIndex, index: usize) {

@@ -35,6 +35,7 @@ pub(super) struct Candidate {
 /// A victim that is not being stopped yet.
 pub(super) struct Chosen {
     claim: Key,
+    agent: AgentIndex,
     tasks: Vec<TaskIndex>,
     executor: Option<ExecutorKey>,
     /// Until when the claim waits for the resources.
@@ -228,6 +229,7 @@ impl Leading {
         }
         Chosen {
             claim: key,
+            agent,
             tasks,
             executor,
             until,
@@ -252,6 +254,9 @@ impl Leading {
                 let stopping = self.claims.victims.get_mut(task);
                 stopping.expect("the task was chosen").message = Some(message);
             }
+        }
+        if self.claims.hold(chosen.claim, chosen.agent).is_some() {
+            self.claims.hold_mut(chosen.claim, chosen.agent).has_victims = true;
         }
         let standing = self.claims.standing_mut(chosen.claim);
         standing.firm_until = standing.firm_until.max(Some(chosen.until));

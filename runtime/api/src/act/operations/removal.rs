@@ -11,9 +11,10 @@ use crate::text::counted;
 use crate::view::{self, AgentDetail};
 use serde::Deserialize;
 use std::time::Duration;
+use tepui_capacity::impact::Masters;
 use tepui_core::ids::AgentId;
 use tepui_core::message::hosts::{DrainMethod, HostOrder, RemovalOrder, RemovedHost};
-use tepui_packing::procedures::{DrainOutlook, HostAgent, Obstacle, OtherMasters, Removal};
+use tepui_packing::procedures::{DrainOutlook, HostAgent, Obstacle, Removal};
 use tepui_security::api::ListedHost;
 
 /// The maximum number of volumes that a message names.
@@ -205,17 +206,17 @@ pub fn of_act(
     Ok(Plan::start(preview, order, removal.timeout))
 }
 
-fn others_than(master: &Member, members: &[Member]) -> OtherMasters {
+fn others_than(master: &Member, members: &[Member]) -> Masters {
     let others = members.iter().filter(|other| other.id != master.id);
-    OtherMasters {
-        count: others.clone().count(),
-        answering: others.filter(|other| other.answers).count(),
+    Masters {
+        all: others.clone().count(),
+        left: others.filter(|other| other.answers).count(),
     }
 }
 
-fn of_master(id: u32, others: OtherMasters) -> String {
-    let left = counted(others.count, "master");
-    match others.answering - others.quorum() {
+fn of_master(id: u32, others: Masters) -> String {
+    let left = counted(others.all, "master");
+    match others.left - others.quorum() {
         0 => format!("Master {id} is removed. That leaves {left}, and none may fail."),
         spare => format!("Master {id} is removed. That leaves {left}, and {spare} may fail."),
     }
@@ -263,13 +264,13 @@ fn check(
 /// Names an obstacle, as a part of a sentence.
 fn cause(obstacle: &Obstacle) -> String {
     match obstacle {
-        Obstacle::NoQuorum(others) if others.count == 0 => {
+        Obstacle::NoQuorum(others) if others.all == 0 => {
             String::from("this host runs the only master")
         }
         Obstacle::NoQuorum(others) => format!(
             "only {} of the {} other masters would answer, and {} must",
-            others.answering,
-            others.count,
+            others.left,
+            others.all,
             others.quorum()
         ),
         Obstacle::Maintenance => String::from("a host with planned maintenance cannot be drained"),
@@ -288,7 +289,7 @@ fn cause(obstacle: &Obstacle) -> String {
 fn refusal(obstacle: &Obstacle, host: &str) -> String {
     let cause = cause(obstacle);
     match obstacle {
-        Obstacle::NoQuorum(others) if others.count == 0 => {
+        Obstacle::NoQuorum(others) if others.all == 0 => {
             format!("{cause}. Add another first, with `tepui token create --join master`")
         }
         Obstacle::NoQuorum(_) => {

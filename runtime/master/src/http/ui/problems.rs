@@ -15,6 +15,7 @@ use tepui_api::faults::scheduled::{self, Coverage, Unread};
 use tepui_api::faults::{Fault, NO_LEADER, Severity, meanings, severities};
 use tepui_api::routes::{self, PREFIX};
 use tepui_api::schedulers::Api;
+use tepui_api::time::SECOND;
 use tepui_api::view;
 use tepui_core::access::Mode;
 use tepui_http::server::prometheus;
@@ -178,5 +179,14 @@ pub async fn metrics(master: &MasterHttp) -> String {
         let labels = [("check", id.trim_start_matches("reserve_"))];
         text += &prometheus::sample("tepui_reserve", &labels, &count);
     }
+    text += &backup_age(master).unwrap_or_default();
     text + &master.mirror.read(operations::metrics).unwrap_or_default()
+}
+
+fn backup_age(master: &MasterHttp) -> Option<String> {
+    const NAME: &str = "tepui_backup_age_seconds";
+    let taken_at = (master.mirror).read(|cluster| cluster.reserve.stalest_backup())??;
+    let seconds = now().since(taken_at.into()) / SECOND;
+    let help = "The age of the last backup of the volume that has gone longest without one.";
+    Some(prometheus::head(NAME, "gauge", Some(help)) + &prometheus::sample(NAME, &[], &seconds))
 }

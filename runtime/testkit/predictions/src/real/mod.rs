@@ -92,6 +92,8 @@ impl Results {
             truth,
             has_preempted: (nodes.export())
                 .is_ok_and(|after| has_lost_batch_work(&before.export, &after, &change)),
+            lacks_other_tasks: state(&nodes)
+                .is_ok_and(|after| after.lacks_other_tasks(&before, &change)),
             answers,
             risks,
         });

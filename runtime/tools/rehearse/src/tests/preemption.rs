@@ -122,3 +122,16 @@ fn all_tasks_of_a_gang_are_named() {
     let parts = ["Fits by stopping 2 preemptible tasks (2 of spark on 2 hosts)"];
     directory.expect("--scale /web=2 --runs 1", 0, &parts);
 }
+
+#[test]
+fn an_app_takes_what_is_only_being_gathered_for_other_work() {
+    for (is_gathering, code, answer) in [(true, 0, "Fits."), (false, 1, "stays held")] {
+        let directory = beside_spark(&[1, 3], &[], |export| {
+            export.operator.preemptible.clear();
+            add_hold(export);
+            let agents = is_gathering.then(|| agent_id(1));
+            export.claims[0].gathering.extend(agents);
+        });
+        directory.expect("--scale /web=3 --within 1min --runs 1", code, &[answer]);
+    }
+}

@@ -3,7 +3,9 @@
 use super::Directory;
 use serde_json::json;
 use std::time::Duration;
-use tepui_capacity::sample::{Cluster, add_batch, agent_id, app, batch_role, daemon_on, published};
+use tepui_capacity::sample::{
+    Cluster, add_batch, agent_id, app, batch_role, daemon_on, path, published,
+};
 use tepui_export::{Export, Gap, Topology};
 
 /// Three agents with 4 CPUs. A published app runs on the first two.
@@ -40,6 +42,19 @@ fn a_loss_fails_with_the_quorum_or_the_last_load_balancer() {
         &["has no leader"],
     );
     saved(|_| {}).expect("--lose host2", 0, &["their loss was not checked"]);
+}
+
+#[test]
+fn a_change_fails_if_it_stops_what_a_domain_depends_on() {
+    let mut web = published(app("/web", 1, 1.0), "shop.example");
+    web.dependencies.push(path("/db"));
+    let mut cluster = Cluster::new(&[4]);
+    cluster.start_on(&app("/db", 1, 1.0), &[0]);
+    cluster.start_on(&web, &[0]);
+    let directory = super::troubled::saved(&cluster.export());
+    let parts = ["/web, shop.example depend on /db", "Keep /db"];
+    directory.expect("--scale /db=0", 1, &parts);
+    directory.expect("--scale /db=0 --scale /web=0", 0, &["Fits"]);
 }
 
 fn fill(export: &mut Export) {

@@ -9,7 +9,7 @@ use tepui_core::model::Quota;
 use tepui_core::resources::{Resources, Scalar};
 use tepui_export::{AgentState, Export};
 use tepui_services::placement::Reliability;
-use tepui_services::{App, ReadinessCheck};
+use tepui_services::{App, Control, ReadinessCheck, Request};
 
 fn web(cmd: &str) -> App {
     App {
@@ -143,4 +143,24 @@ fn waiting_work_can_take_the_quota_that_a_drain_frees() {
         .unwrap()
         .outage(&[agent_id(0)], Outage::Loss);
     assert_eq!(preview, Verdict::CannotTell(Uncertainty::HiddenLoad));
+}
+
+#[test]
+fn a_paused_update_is_advised_to_resume() {
+    let mut cluster = running();
+    cluster.carry_out(&put(&[never_ready()]));
+    let view = cluster.services.app(&sample::path("/web")).unwrap();
+    cluster.request(Request::Control(view.deployment.unwrap(), Control::Pause));
+    let words = "--scale /web=3 --force --within 2min";
+    saved(&cluster.export()).expect(words, 1, &["tepui resume /web"]);
+}
+
+#[test]
+fn an_app_on_every_agent_need_not_reach_one_that_was_already_full() {
+    let mut cluster = Cluster::new(&[4, 4, 1]);
+    let mut daemon = sample::app("/logs", 1, 2.0);
+    daemon.every_agent = true;
+    cluster.carry_out(&put(&[daemon]));
+    cluster.cancel_deployments();
+    saved(&cluster.export()).expect("--drain host0 --within 2min", 0, &["Fits."]);
 }

@@ -12,6 +12,7 @@ use crate::operator::model::Verdict;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_core::allocator::Options;
 use tepui_core::ids::AgentId;
 use tepui_core::time::{Wall, doubled};
 use tepui_services::{
@@ -241,6 +242,7 @@ impl SimulatedOperator {
                 && self.deadlines.in_service.contains_key(host)
                 && has_volume(cx, host, &deletion.key) == Some(true)
                 && !has_user(cx, host, &deletion.key)
+                && !is_full(cx, host)
             {
                 let volume = Arc::clone(&deletion.key);
                 due.push((Duty::DestroyVolume { volume }, DESTROYED_WITHIN));
@@ -379,4 +381,14 @@ impl SimulatedOperator {
         }
         due
     }
+}
+
+/// Whether a host's tasks leave less than the smallest offer. Only an offer can destroy a volume.
+fn is_full(cx: &Context<'_>, host: &str) -> bool {
+    let agent = cx.agents().find(|agent| agent.hostname == host);
+    agent.zip(cx.used_on(host)).is_some_and(|(agent, used)| {
+        let free = agent.resources.quantities().saturating_sub(&used);
+        let mut smallest = Options::default().min_allocatable.into_iter();
+        !smallest.any(|least| free.contains(&least))
+    })
 }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::invariant::{self, Cost, Invariant};
 use tepui_core::message::directives::{Directives, SchedulerReport};
-use tepui_core::model::Domain;
+use tepui_core::model::{ClaimStatus, Domain};
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::Event;
 use tepui_core::scheduler::replicated::{Entries, RESCUED, Replicated, Step};
@@ -147,6 +147,13 @@ impl Replicated for Rescuable {
         };
         successor::store(&mut self.entries, step);
         answer
+    }
+
+    fn on_claims(&mut self, now: Now, statuses: &[ClaimStatus], step: &mut Step<Output>) {
+        if let Some(services) = &mut self.services {
+            services.on_claims(now, statuses, step);
+        }
+        successor::store(&mut self.entries, step);
     }
 
     fn on_directives(&mut self, now: Now, directives: &Directives, step: &mut Step<Output>) {

@@ -3,7 +3,7 @@
 use crate::network::pick;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_core::model::CommandInfo;
+use tepui_core::model::{CommandInfo, FrameworkInfo};
 use tepui_core::resources::Scalar;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Failure;
@@ -67,6 +67,14 @@ impl Users for GreedyQueue {
 
     fn config(&self) -> Config {
         Config::default()
+    }
+
+    /// The queue makes claims only if it knows its role.
+    fn config_for(&self, info: &FrameworkInfo) -> Config {
+        Config {
+            framework: Some(info.clone()),
+            ..self.config()
+        }
     }
 
     fn on_wake(&mut self, cx: &mut Context<'_, Jobs>, _: u64) {

@@ -162,7 +162,12 @@ impl Source {
             ("--from", Vec::from_iter(self.from.clone())),
             ("--state", paths(&self.states)),
         ] {
-            command.extend(values.iter().map(|one| format!(" {flag} {}", quoted(one))));
+            // Without a value, `--from` selects the current cluster.
+            let word = |one: &String| match one.is_empty() && flag == "--from" {
+                true => format!(" {flag}"),
+                false => format!(" {flag} {}", quoted(one)),
+            };
+            command.extend(values.iter().map(word));
         }
         command + &filling.map_or_else(String::new, Filling::flags)
     }

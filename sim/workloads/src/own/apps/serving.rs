@@ -5,7 +5,8 @@ use super::{AppScript, AppUsers, Context};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
-use tepui_core::ids::TaskId;
+use tepui_core::ids::{AgentId, TaskId};
+use tepui_core::words::counted;
 use tepui_services::{AppView, PathId, Restart, Services, Task};
 use tepui_sim::node::NodeIndex;
 use tepui_sim::observe::Subject;
@@ -75,34 +76,37 @@ pub(super) struct Serving {
     /// The apps that had not converged at the start, each with the number of instances that were
     /// ready then.
     excused: BTreeMap<PathId, usize>,
-    /// Whether an `every_agent` app counts as not converged while it waits for any agent.
-    counts_agents: bool,
+    /// For each `every_agent` app, the agents that it already lacked at the start. If this is
+    /// set, an app that waits for another agent has not converged.
+    lacked: Option<BTreeMap<PathId, BTreeSet<AgentId>>>,
 }
 
-/// Whether an `every_agent` app is waiting for capacity on an agent that accepts tasks.
-fn lacks_agents(cx: &Context<'_>, view: &AppView, script: &AppScript) -> bool {
+/// The agents that accepted tasks at the start, and on which an `every_agent` app has none.
+fn lacking_agents(leader: &Services, view: &AppView, script: &AppScript) -> BTreeSet<AgentId> {
     let app = &view.definition.app;
     if !app.every_agent || app.instances == 0 {
-        return false;
+        return BTreeSet::new();
     }
-    let Some((leader, now)) = cx.leader().zip(cx.leader_now()) else {
-        return false;
-    };
-    if leader.queue_entry(now, &app.id).is_none() {
-        return false;
-    }
-    // The scheduler's queue also counts agents that an operator has drained or deactivated, so
-    // check whether a usable agent lacks a task.
-    let usable = cx.usable_agents();
     let census = Census::new(&app.constraints);
     let covered = BTreeSet::from_iter(view.tasks.values().map(|task| &task.agent.id));
     let excluded = leader.excluded_agents(app);
-    script.open_agents.iter().any(|agent| {
-        !covered.contains(&agent.id)
-            && usable.contains_key(&agent.id)
-            && !excluded.contains(&agent.id)
-            && census.matches(agent)
-    })
+    let lacking = script.open_agents.iter().filter(|agent| {
+        !covered.contains(&agent.id) && !excluded.contains(&agent.id) && census.matches(agent)
+    });
+    lacking.map(|agent| agent.id.clone()).collect()
+}
+
+/// Whether an `every_agent` app is waiting for capacity on one of the `lacking` agents.
+fn waits_for(cx: &Context<'_>, view: &AppView, lacking: &BTreeSet<AgentId>) -> bool {
+    let Some((leader, now)) = cx.leader().zip(cx.leader_now()) else {
+        return false;
+    };
+    if lacking.is_empty() || leader.queue_entry(now, &view.definition.app.id).is_none() {
+        return false;
+    }
+    // The scheduler's queue also counts agents that an operator has drained or deactivated.
+    let usable = cx.usable_agents();
+    (lacking.iter()).any(|id| usable.contains_key(id) && !cx.is_deactivated(id))
 }
 
 fn wanted(view: &AppView) -> usize {
@@ -147,21 +151,40 @@ impl Serving {
     /// Exempts the apps that have not converged yet. Call this when a run from a snapshot is ready
     /// for its steps.
     pub fn excuse_unsettled(&mut self, cx: &Context<'_>, leader: &Services, script: &AppScript) {
+        let mut lacked = BTreeMap::new();
         for view in leader.apps(&PathId::root()) {
             let id = &view.definition.app.id;
             let count = self.count(id);
-            let waits = count < wanted(&view) || lacks_agents(cx, &view, script);
+            let lacking = lacking_agents(leader, &view, script);
+            let waits = count < wanted(&view) || waits_for(cx, &view, &lacking);
+            lacked.insert(id.clone(), lacking);
             if waits || view.deployment.is_some() {
                 self.excused.insert(id.clone(), count.min(wanted(&view)));
             }
         }
-        self.counts_agents = true;
+        self.lacked = Some(lacked);
     }
 
     /// Apps that had not converged at the start of the run are exempt from converging. This removes
     /// that exemption for `app`. Call it when a step of the scenario changes the app.
     pub fn end_excuse(&mut self, app: &PathId) {
         self.excused.remove(app);
+        if let Some(lacked) = &mut self.lacked {
+            lacked.remove(app);
+        }
+    }
+
+    fn lacks_further_agents(&self, cx: &Context<'_>, view: &AppView, script: &AppScript) -> bool {
+        self.lacked
+            .as_ref()
+            .zip(cx.leader())
+            .is_some_and(|(lacked, leader)| {
+                let mut lacking = lacking_agents(leader, view, script);
+                if let Some(before) = lacked.get(&view.definition.app.id) {
+                    lacking.retain(|id| !before.contains(id));
+                }
+                waits_for(cx, view, &lacking)
+            })
     }
 
     /// Records one process of an app's instance. `processes` is the total number of processes that
@@ -258,8 +281,12 @@ impl Serving {
                     _ if self.excused.get(id).is_some_and(|least| count >= *least) => return None,
                     Some(_) => ", and its deployment is not done",
                     None if count < wanted => "",
-                    None if self.counts_agents && lacks_agents(cx, view, script) => {
-                        return Some(format!("{id} runs on only {count} agents{}", why(cx, id)));
+                    None if self.lacks_further_agents(cx, view, script) => {
+                        return Some(format!(
+                            "{id} runs on only {}{}",
+                            counted(&count, "agent"),
+                            why(cx, id)
+                        ));
                     }
                     None => return None,
                 };

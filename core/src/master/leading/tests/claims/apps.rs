@@ -2,6 +2,8 @@
 
 use super::super::operator::{quota, update};
 use super::*;
+use crate::ids::TaskId;
+use crate::model::EndedTask;
 
 /// Makes `framework`, at the connection `from`, a scheduler of apps.
 fn run_apps(cluster: &mut Cluster, from: u64, id: &FrameworkId, name: &str) {
@@ -19,6 +21,48 @@ fn of_batch(name: &str, amounts: &str) -> Claim {
     Claim {
         role: role("batch"),
         ..claim(name, amounts)
+    }
+}
+
+fn ended(cluster: &Cluster, task: &str) -> Vec<EndedTask> {
+    Vec::from([EndedTask {
+        agent_id: cluster.agents[0].clone(),
+        task_id: TaskId::new(task).unwrap(),
+    }])
+}
+
+#[test]
+fn an_app_that_lost_a_task_earlier_does_not_take_what_another_one_frees() {
+    let mut cluster = Cluster::new(&config(None), &[&[2, 2]]);
+    let apps = cluster.batch.clone();
+    run_apps(&mut cluster, BATCH, &apps, "batch");
+    let [early, own] = [("/early", "old"), ("/own", "a0")].map(|(name, task)| Claim {
+        replaces: ended(&cluster, task),
+        ..of_batch(name, "cpus:2")
+    });
+    cluster.claim(BATCH, core::slice::from_ref(&early));
+    cluster.end("a0", TaskState::Failed);
+    cluster.claim(BATCH, &[early, own]);
+    assert_eq!(cluster.state("/own"), ClaimState::Ready);
+    assert_eq!(cluster.state("/early"), ClaimState::Waiting);
+}
+
+#[test]
+fn a_claim_for_only_its_own_gets_that_and_preempts_nothing() {
+    for (task, state) in [("a0", ClaimState::Ready), ("old", ClaimState::Waiting)] {
+        let mut cluster = Cluster::new(&config(Some(300)), &[&[2, 2]]);
+        let apps = cluster.batch.clone();
+        run_apps(&mut cluster, BATCH, &apps, "batch");
+        cluster.claim(WEB, &[claim("submission 1", "cpus:2")]);
+        cluster.end("a0", TaskState::Failed);
+        let own = Claim {
+            replaces: ended(&cluster, task),
+            takes_only_own: true,
+            ..of_batch("/shop", "cpus:2")
+        };
+        cluster.claim(BATCH, &[own]);
+        cluster.wait(3);
+        assert_eq!(cluster.state("/shop"), state);
     }
 }
 
@@ -46,6 +90,34 @@ fn an_app_takes_idle_held_capacity_where_the_gang_still_fits() {
 }
 
 #[test]
+fn an_app_takes_held_capacity_without_waiting_for_a_smaller_share() {
+    const RIVAL: u64 = 13;
+    let mut cluster = Cluster::new(&config(Some(300)), &[&[2], &[]]);
+    let web = cluster.web.clone();
+    (cluster.harness).call(WEB, Call::Revive { roles: Vec::new() });
+    cluster.wait(1);
+    let mut offers = cluster.offers(&web).into_iter();
+    let offer = offers.find(|it| it.agent_id == cluster.agents[1]).unwrap();
+    let large = sized("large", &offer.agent_id, "cpus:4");
+    cluster.harness.accept(WEB, &offer.id, &[large]);
+    run_apps(&mut cluster, WEB, &web, "web");
+    cluster.decline(WEB);
+    cluster.claim(BATCH, &[of_batch("submission 1", "cpus:3")]);
+    cluster.decline(BATCH);
+    assert_eq!(cluster.held_cpus(), [2, 0]);
+    let rival = cluster.harness.subscribe(RIVAL, in_role("rival"));
+    cluster.wait(1);
+    let offers = cluster.offers(&rival).into_iter();
+    let decline = Call::Decline {
+        offer_ids: offers.map(|offer| offer.id.clone()).collect(),
+        filters: Filters::DEFAULT,
+    };
+    cluster.harness.call(RIVAL, decline);
+    cluster.claim(WEB, &[claim("/shop", "cpus:1")]);
+    assert_eq!(cluster.state("/shop"), ClaimState::Ready);
+}
+
+#[test]
 fn what_the_task_of_an_app_frees_waits_for_its_replacement_only() {
     for is_replaced in [true, false] {
         let mut cluster = Cluster::new(&config(Some(300)), &[&[2, 2]]);
@@ -54,7 +126,7 @@ fn what_the_task_of_an_app_frees_waits_for_its_replacement_only() {
         cluster.claim(WEB, &[claim("submission 1", "cpus:2")]);
         cluster.end("a0", TaskState::Failed);
         let mut replacement = Claim {
-            replaces: cluster.agents.clone(),
+            replaces: ended(&cluster, "a0"),
             is_dormant: true,
             ..of_batch("/shop", "cpus:2")
         };
@@ -111,4 +183,16 @@ fn a_claim_learns_that_guarantees_keep_the_free_capacity() {
         let view = &cluster.harness.leading.snapshot().claims[0];
         assert_eq!(view.status.waits_for_guarantees, is_kept);
     }
+}
+
+#[test]
+fn a_claim_gets_what_its_victims_free_although_a_guarantee_is_not_met() {
+    let mut cluster = Cluster::marked(&[&[2, 2]]);
+    let request = update(&[quota("db", "cpus:2", "")], false);
+    assert_eq!(cluster.harness.operator(request), DONE);
+    cluster.claim(WEB, &[claim("/shop", "cpus:2")]);
+    assert_eq!(cluster.preempted(), ["a1"]);
+    cluster.decline(WEB);
+    cluster.end("a1", TaskState::Killed);
+    assert_eq!(cluster.state("/shop"), ClaimState::Ready);
 }

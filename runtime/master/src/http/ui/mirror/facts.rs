@@ -55,6 +55,8 @@ pub struct Settings {
     pub ended: BTreeSet<FrameworkId>,
     /// For each framework that belongs to a replicated scheduler: the name of that scheduler.
     pub schedulers: BTreeMap<FrameworkId, String>,
+    /// The names of those schedulers whose frameworks were not removed.
+    pub expected_schedulers: Vec<String>,
     /// The deadline until which the leader waits for missing agents.
     pub agent_wait: Option<AgentWait>,
     /// Conflicts in which a second host runs an agent on a copy of another agent's work directory.
@@ -159,8 +161,16 @@ impl Settings {
                 .collect(),
             ended: leading.ended_frameworks().cloned().collect(),
             schedulers: schedulers(node),
+            expected_schedulers: expected_schedulers(node),
         })
     }
+}
+
+fn expected_schedulers(node: &MasterNode) -> Vec<String> {
+    let removed = node.registry().frameworks().removed();
+    let mut all = schedulers(node);
+    all.retain(|id, _| !removed.contains(id));
+    all.into_values().collect()
 }
 
 fn schedulers(node: &MasterNode) -> BTreeMap<FrameworkId, String> {

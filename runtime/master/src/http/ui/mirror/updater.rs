@@ -519,6 +519,7 @@ impl Updater {
             schedulers,
         } = settled;
         cluster.schedulers = schedulers;
+        (cluster.expected_schedulers).clone_from(&settings.expected_schedulers);
         cluster.marked.clone_from(&settings.operator.preemptible);
         let names = self.master.security.host_names(&settings.hosts);
         if !Arc::ptr_eq(&names, &cluster.host_names) {
@@ -538,7 +539,7 @@ impl Updater {
         self.update.others += u64::from(cluster.refused_drivers != refused);
         cluster.refused_drivers = refused;
         let is_new = cluster.masters != masters || cluster.maintenance != maintenance;
-        cluster.about.quorum = masters.len() as u32 / 2 + 1;
+        cluster.about.quorum = tepui_core::log::quorum(masters.len()) as u32;
         (cluster.masters, cluster.maintenance) = (masters, maintenance);
         let are_new = !roles.iter().eq(cluster.roles().values());
         if are_new {

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::invariant::{Cost, Invariant};
 use tepui_core::message::directives::{Directives, SchedulerReport};
+use tepui_core::model::ClaimStatus;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::Event;
 use tepui_core::scheduler::replicated::{Entries, RESCUED, Replicated, Step};
@@ -187,6 +188,11 @@ impl Replicated for Watched {
         };
         self.count_writes(step);
         answer
+    }
+
+    fn on_claims(&mut self, now: Now, statuses: &[ClaimStatus], step: &mut Step<Output>) {
+        self.inner.on_claims(now, statuses, step);
+        self.count_writes(step);
     }
 
     fn on_directives(&mut self, now: Now, directives: &Directives, step: &mut Step<Output>) {

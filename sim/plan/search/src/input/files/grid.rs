@@ -122,12 +122,12 @@ fn surplus(separator: Separator, cells: usize, columns: usize) -> String {
 
 /// Finds the header by trying each separator. Excel's line `sep=;` is skipped like a title.
 fn header(text: &str, score: Score<'_>) -> Option<(usize, Separator, Row)> {
-    let end = (0..=LINE_BYTES_MAX.min(text.len())).rfind(|end| text.is_char_boundary(*end));
+    let head = tepui_core::words::start(text, LINE_BYTES_MAX);
     let signs = b"|\t;,".map(Separator::Sign);
     let mut best = None;
     for separator in signs.into_iter().chain([1, 2].map(Separator::Spaces)) {
         let is_sign = matches!(separator, Separator::Sign(_));
-        for row in split(&text[..end?], separator, None).take(HEAD_LINES) {
+        for row in split(head, separator, None).take(HEAD_LINES) {
             let names: Vec<&str> = row.cells.iter().collect();
             // Do not split on spaces if the line contains a separator character: `Server name, CPU
             // count` has two columns, not four.

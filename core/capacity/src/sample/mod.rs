@@ -1,6 +1,8 @@
 //! Builds exports for tests, from the real app scheduler and simulated agents that offer everything
 //! free and start each task instantly. Invalid arguments panic.
 
+mod definitions;
+
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
@@ -14,22 +16,18 @@ use tepui_core::model::{
     AgentInfo, FrameworkInfo, MasterInfo, MountReport, Offer, OfferOperation, Source, TaskState,
     TaskStatus, VolumeDirectory,
 };
-use tepui_core::resources::{Attributes, Conversion, Resources, Role, Scalar};
+use tepui_core::resources::{Attributes, Conversion, Resources, Role};
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::Event;
 use tepui_core::scheduler::replicated::{Entries, Replicated, Step};
 use tepui_core::time::{Now, Time, Wall};
 use tepui_export::{Agent, AgentState, Apps, Daemon, Export, Framework, Scheduler, Task};
-use tepui_services::{
-    App, AppChange, Change, Config, GroupUpdate, GroupVolume, Mode, Output, PathId, Request,
-    Services, UnreachableStrategy, UpgradeStrategy,
-};
-use tepui_services::{Listener, Publication, Site, TargetPort};
-use tepui_workload::{
-    Constraint, Container, ContainerKind, Defaults, DiskKind, Mount, PersistentVolume,
-    SecretVersions, Volume, VolumeSource,
-};
+use tepui_services::{App, Change, Config, Output, PathId, Request, Services};
+use tepui_workload::{Defaults, SecretVersions};
 
+pub use definitions::{
+    app, constrained, group, path, published, put, scale, with_mount, with_port, with_volume,
+};
 pub use tepui_services::Access;
 
 /// A number of seconds that exceeds the longest time for which the scheduler waits for better
@@ -52,146 +50,6 @@ pub struct Cluster {
     offering: Option<AgentId>,
 }
 
-/// Parses an app's id, and panics if it is invalid.
-#[must_use]
-pub fn path(id: &str) -> PathId {
-    PathId::parse(id).expect("valid")
-}
-
-/// An app with one random port.
-#[must_use]
-pub fn app(id: &str, instances: u32, cpus: f64) -> App {
-    App {
-        cmd: Some("run".into()),
-        instances,
-        cpus: Scalar::from_f64(cpus).expect("valid"),
-        ..App::new(path(id))
-    }
-}
-
-/// Adds a constraint such as `rack:MAX_PER:2` to `app`, and returns the app.
-#[must_use]
-pub fn constrained(mut app: App, constraint: &str) -> App {
-    let parts: Vec<&str> = constraint.split(':').collect();
-    app.constraints
-        .push(Constraint::parse(&parts).expect("valid"));
-    app
-}
-
-/// Requires this port of the host.
-#[must_use]
-pub fn with_port(mut app: App, port: u16) -> App {
-    app.ports[0].service_port = port;
-    app.require_ports = true;
-    app
-}
-
-/// Publishes a port of the app under a domain.
-#[must_use]
-pub fn published(app: App, domain: &str) -> App {
-    let mut app = with_port(app, 0);
-    app.require_ports = false;
-    app.routing.published.push(Publication {
-        listener: Listener::Domain(Site {
-            domain: domain.into(),
-            ..Site::default()
-        }),
-        target: TargetPort::First,
-    });
-    app
-}
-
-/// A master or a load balancer that answers, on the host of the agent with this number.
-#[must_use]
-pub fn daemon_on(number: usize) -> Daemon {
-    Daemon {
-        host: format!("host{number}"),
-        agents: Vec::from([agent_id(number)]),
-        answers: true,
-    }
-}
-
-/// Adds a persistent volume on the root disk.
-#[must_use]
-pub fn with_volume(app: App, size_mib: u64) -> App {
-    let volume = Volume {
-        container_path: "data".into(),
-        read_only: false,
-        source: VolumeSource::Persistent(PersistentVolume {
-            size_mib,
-            size_max_mib: None,
-            disk: DiskKind::Root,
-        }),
-    };
-    App {
-        container: Some(Container {
-            kind: ContainerKind::Mesos,
-            volumes: Vec::from([volume]),
-            ..Container::default()
-        }),
-        upgrade: UpgradeStrategy::RESIDENT,
-        unreachable: UnreachableStrategy::Disabled,
-        ..app
-    }
-}
-
-/// Mounts a named volume.
-#[must_use]
-pub fn with_mount(mut app: App, volume: &str, access: Access) -> App {
-    let container = app.container.get_or_insert_with(|| Container {
-        kind: ContainerKind::Mesos,
-        ..Container::default()
-    });
-    container.mounts.push(Mount {
-        volume: volume.into(),
-        container_path: format!("mount{}", container.mounts.len()),
-        read_only: access == Access::Read,
-        is_concurrent: access == Access::Concurrent,
-    });
-    app.unreachable = UnreachableStrategy::Disabled;
-    app
-}
-
-/// Builds a change that replaces a group. Each named volume has a name, and a size in MiB.
-#[must_use]
-pub fn group(id: &str, volumes: &[(&str, u64)], apps: &[App]) -> Change {
-    let volume = |(name, size_mib): &(&str, u64)| GroupVolume {
-        name: String::from(*name),
-        size_mib: Some(*size_mib),
-        backup: None,
-    };
-    let group = GroupUpdate {
-        id: path(id),
-        apps: Some(apps.to_vec()),
-        groups: None,
-        dependencies: None,
-        pods: None,
-        enforce_role: None,
-        volumes: Some(volumes.iter().map(volume).collect()),
-    };
-    let mode = Mode::Put;
-    Change::Group { group, mode }
-}
-
-/// Builds a change that creates or replaces `apps`.
-#[must_use]
-pub fn put(apps: &[App]) -> Change {
-    let whole = |app: &App| (app.id.clone(), AppChange::Replace(Arc::new(app.clone())));
-    Change::Apps {
-        apps: apps.iter().map(whole).collect(),
-        mode: Mode::Put,
-    }
-}
-
-/// Builds a change that scales the app `id` to `instances` instances.
-#[must_use]
-pub fn scale(id: &str, instances: u32) -> Change {
-    Change::Apps {
-        apps: Vec::from([(path(id), AppChange::Scale(instances))]),
-        mode: Mode::Update,
-    }
-}
-
 /// The id of the scheduler.
 #[must_use]
 pub fn framework_id() -> FrameworkId {
@@ -202,6 +60,16 @@ pub fn framework_id() -> FrameworkId {
 #[must_use]
 pub fn agent_id(number: usize) -> AgentId {
     AgentId::new(&format!("host{number}")).expect("valid")
+}
+
+/// A master or a load balancer that answers, on the host of the agent with this number.
+#[must_use]
+pub fn daemon_on(number: usize) -> Daemon {
+    Daemon {
+        host: format!("host{number}"),
+        agents: Vec::from([agent_id(number)]),
+        answers: true,
+    }
 }
 
 /// The role of the scheduler.
