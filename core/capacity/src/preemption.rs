@@ -131,15 +131,17 @@ impl Work {
     /// Whether this work can stop every task of a role that [always
     /// yields](Export::always_yields).
     pub fn preempts_freely(&self, export: &Export) -> bool {
-        self.makes_claims
-            && !self.is_claim_paused
-            && self.needs.claimed_amounts().is_some()
-            && !export.operator.is_preemptible(&self.role)
+        self.makes_claims && self.can_claim_now() && !export.operator.is_preemptible(&self.role)
     }
 
     /// Whether this work may take what the claims of others have only gathered.
     pub fn takes_idle_holds(&self) -> bool {
-        self.is_app && !self.is_claim_paused && self.needs.claimed_amounts().is_some()
+        self.is_app && self.can_claim_now()
+    }
+
+    /// New named volumes only use free capacity.
+    fn can_claim_now(&self) -> bool {
+        !self.is_claim_paused && self.new_set.is_none() && self.needs.claimed_amounts().is_some()
     }
 
     fn is_claimant(&self, claim: &tepui_export::Claim) -> bool {

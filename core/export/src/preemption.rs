@@ -63,10 +63,12 @@ pub(crate) fn groups<'a>(tasks: impl Iterator<Item = &'a TaskInfo>) -> BTreeMap<
 
 pub(crate) fn claims_of(leading: &Leading) -> Vec<ClaimView> {
     // An export has none of the times that the clock is needed for.
-    leading.claims(Now {
+    let mut all = leading.claims(Now {
         mono: Time::ZERO,
         wall: Wall(0),
-    })
+    });
+    all.extend(leading.dormant_claims());
+    all
 }
 
 /// When a task started, as the master ranks victims.

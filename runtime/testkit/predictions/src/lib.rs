@@ -284,6 +284,8 @@ mod tests {
                 "a group that loses the app on which a domain depends",
             ),
             (400_559, "victims beside a guarantee that is not met"),
+            (500_851, "a new volume beside held capacity"),
+            (506_028, "capacity that is kept for crashing apps"),
         ];
         for (seed, cause) in seeds {
             results.add_simulated(seed, directory.path()).unwrap();

@@ -57,9 +57,12 @@ fn starting<'a>(cluster: &'a Cluster, change: &'a Change) -> impl Iterator<Item 
     moved.chain(change.orders.after.values())
 }
 
-fn can_claim(app: &App) -> bool {
+/// New named volumes only use free capacity.
+fn can_claim(cluster: &Cluster, app: &App) -> bool {
+    let current = cluster.apps.get(app.id.as_str()).map(Service::app);
+    let mounted = current.map(App::mounted_volumes).unwrap_or_default();
     let needs = needs_by_default(&Arc::new(app.clone()));
-    needs.claimed_amounts().is_some()
+    needs.claimed_amounts().is_some() && app.mounted_volumes().is_subset(&mounted)
 }
 
 /// Whether all work that the change may have to start can take capacity from preemptible roles.
@@ -67,7 +70,8 @@ fn can_claim(app: &App) -> bool {
 fn preempts_freely(export: &Export, cluster: &Cluster, change: &Change) -> bool {
     let is_unmarked =
         |role: Option<&Role>| role.is_some_and(|role| !export.operator.is_preemptible(role));
-    starting(cluster, change).all(|app| is_unmarked(cluster.role_of(app)) && can_claim(app))
+    starting(cluster, change)
+        .all(|app| is_unmarked(cluster.role_of(app)) && can_claim(cluster, app))
         && (change.orders.jobs.is_empty() || is_unmarked(cluster.jobs_role()))
 }
 
@@ -80,7 +84,8 @@ pub fn firm_claims(export: &Export, cluster: &Cluster, change: &Change) -> Vec<C
     if preempts_freely(export, cluster, change) {
         claims.retain(|claim| !export.always_yields(&claim.role));
     }
-    if change.orders.jobs.is_empty() && starting(cluster, change).all(can_claim) {
+    if change.orders.jobs.is_empty() && starting(cluster, change).all(|app| can_claim(cluster, app))
+    {
         let of_apps = cluster.framework_of_apps().map(|one| &one.info.id);
         let others = claims.iter_mut();
         for claim in others.filter(|claim| Some(&claim.framework_id) != of_apps) {

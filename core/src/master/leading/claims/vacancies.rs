@@ -39,6 +39,26 @@ impl Leading {
         all.into_iter().flatten().map(|vacancy| &vacancy.resources)
     }
 
+    /// The vacancies that a claim lists, summed for each agent.
+    pub(in super::super) fn vacancies_of(&self, key: Key) -> BTreeMap<AgentId, Resources> {
+        let standing = &self.claims[key];
+        let mut sums: BTreeMap<AgentId, Resources> = BTreeMap::new();
+        for task in &standing.claim.replaces {
+            let agent = self.agents.find(&task.agent_id);
+            let all = agent.and_then(|agent| self.claims.vacancies.get(&agent));
+            let is_own =
+                |it: &&Vacancy| it.framework == standing.framework && it.task_id == task.task_id;
+            if let Some(vacancy) = all.into_iter().flatten().find(is_own) {
+                let sum = sums.entry(task.agent_id.clone()).or_default();
+                // A claim may list a task twice, so that the sum exceeds the agent.
+                if let Ok(more) = sum.checked_add(&vacancy.resources) {
+                    *sum = more;
+                }
+            }
+        }
+        sums
+    }
+
     /// Call this when the agent has reported the end of a task, and its resources were freed.
     pub(in super::super) fn keep_vacancy(&mut self, index: TaskIndex, now: Time) {
         if self.claims.victims.contains_key(&index) {

@@ -3,7 +3,7 @@
 use super::super::Leading;
 use super::super::offers::OfferOutcome;
 use crate::ids::{AgentId, FrameworkId, TaskId};
-use crate::model::{Claim, ClaimStatus, Offer};
+use crate::model::{Claim, ClaimStatus, Hold, Offer};
 use crate::resources::{Quantities, Resources};
 use crate::time::{Now, Time, Wall};
 use alloc::string::String;
@@ -71,6 +71,39 @@ impl Leading {
     #[must_use]
     pub fn claims(&self, now: Now) -> Vec<ClaimView> {
         self.claims_at(now.mono)
+    }
+
+    /// The dormant claims for which vacancies are kept, with these as their holds.
+    #[must_use]
+    pub fn dormant_claims(&self) -> Vec<ClaimView> {
+        let mut views = Vec::new();
+        for (key, standing) in self.claims.iter().filter(|(_, it)| it.claim.is_dormant) {
+            let held = Vec::from_iter(self.vacancies_of(key));
+            if held.is_empty() {
+                continue;
+            }
+            let holds = held.iter().map(|(agent_id, resources)| Hold {
+                agent_id: agent_id.clone(),
+                parts: 1,
+                held: resources.quantities(),
+                is_complete: true,
+            });
+            let framework = &self.frameworks[standing.framework];
+            views.push(ClaimView {
+                framework_id: framework.id.clone(),
+                framework_name: framework.info.name.clone(),
+                claim: standing.claim.clone(),
+                status: ClaimStatus {
+                    holds: holds.collect(),
+                    ..self.claim_status(key, 0)
+                },
+                since: standing.since.wall,
+                victims: Vec::new(),
+                held,
+                gathering: Vec::new(),
+            });
+        }
+        views
     }
 
     pub(super) fn claims_at(&self, now: Time) -> Vec<ClaimView> {

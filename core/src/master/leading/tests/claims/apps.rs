@@ -137,6 +137,8 @@ fn what_the_task_of_an_app_frees_waits_for_its_replacement_only() {
         }
         cluster.claim(BATCH, core::slice::from_ref(&replacement));
         cluster.wait(60);
+        let kept = &cluster.harness.leading.dormant_claims()[0].status.holds[0];
+        assert_eq!(kept.held.milli("cpus"), 2_000);
         assert_eq!(cluster.offered_cpus(&cluster.web).iter().sum::<i64>(), 0);
         replacement.is_dormant = false;
         cluster.claim(BATCH, &[replacement]);
