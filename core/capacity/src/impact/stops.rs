@@ -151,8 +151,8 @@ impl Capacity<'_> {
         self.follow(stopped, BTreeSet::new(), BTreeSet::new())
     }
 
-    /// The apps that a change leaves as they are, although they depend on one that it removes or
-    /// suspends. A dependency on that app's group does not count.
+    /// The unchanged apps that depend on an app which `change` removes or suspends. A dependency on
+    /// that app's group does not count.
     ///
     /// # Errors
     /// As [`Capacity::predict`].

@@ -50,7 +50,7 @@ impl Leading {
                 |it: &&Vacancy| it.framework == standing.framework && it.task_id == task.task_id;
             if let Some(vacancy) = all.into_iter().flatten().find(is_own) {
                 let sum = sums.entry(task.agent_id.clone()).or_default();
-                // A claim may list a task twice, so that the sum exceeds the agent.
+                // The sum can overflow only if the claim lists a task more than once.
                 if let Ok(more) = sum.checked_add(&vacancy.resources) {
                     *sum = more;
                 }
