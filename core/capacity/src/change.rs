@@ -257,17 +257,25 @@ impl<'a> Capacity<'a> {
             for (id, _) in apps {
                 let is_deployed = deployment.apps.iter().any(|app| app.id == *id);
                 if !is_deployed && let Some(placement) = planned.services.placement(id) {
-                    subjects.push(subject(
-                        self.work(&planned, placement),
-                        ActionKind::Scale,
-                        1,
-                    ));
+                    subjects.push(self.unchanged_subject(&planned, placement));
                 }
             }
         }
         subjects.sort_by_key(|progress| progress.step);
         add_volumes(&planned, &mut subjects);
         Ok(subjects)
+    }
+
+    /// An app that a change names, but leaves as it is. Its open deployment continues.
+    fn unchanged_subject(&self, planned: &Planned<'_>, placement: AppPlacement) -> Progress {
+        let view = planned.services.app(&placement.definition.app.id);
+        let is_deploying = view.is_some_and(|view| view.deployment.is_some());
+        let mut work = self.work(planned, placement);
+        // Only its missing instances are checked, not a rolling update or the other steps.
+        if is_deploying {
+            work.uncertainty_if_fits = Some(Uncertainty::OpenDeployment(work.name.clone()));
+        }
+        subject(work, ActionKind::Scale, 1)
     }
 
     /// Returns the placements that one deployment action requires. If the scheduler starts missing
@@ -428,12 +436,19 @@ impl<'a> Capacity<'a> {
         if self.frees_for_others(&subjects) {
             hidden = self.waiting_before(&subjects).clone();
         }
-        let verdict = self.decide(Question {
+        let roles = BTreeSet::from_iter(subjects.iter().map(|one| one.work.role.clone()));
+        let mut verdict = self.decide(Question {
             available,
             subjects,
             is_ordered,
             hidden,
+            has_retries: false,
         });
+        if let Verdict::FitsByPreempting(victims) = &verdict
+            && let Some(why) = self.endangered_domain(&roles, victims)
+        {
+            verdict = Verdict::CannotTell(why);
+        }
         Prediction { verdict, instances }
     }
 

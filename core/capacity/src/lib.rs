@@ -61,6 +61,7 @@ use progress::Progress;
 use tepui_core::ids::FrameworkId;
 use tepui_core::resources::Resources;
 use tepui_export::{Export, plain};
+use tepui_services::placement::Reliability;
 use tepui_services::{PathId, Services};
 use work::Work;
 
@@ -84,6 +85,8 @@ pub struct Capacity<'a> {
     advancing: Vec<Progress>,
     /// The apps that wait for capacity, and take it first when some becomes free.
     stuck: Vec<Progress>,
+    /// The apps that keep failing, as if their next tasks started now.
+    retrying: Vec<Progress>,
     /// The apps of the changes passed to [`Capacity::assume`], in the order of their deployment
     /// steps.
     earlier: Vec<Progress>,
@@ -132,12 +135,25 @@ impl<'a> Capacity<'a> {
             schedulers.insert(id.clone(), services);
         }
         agents.sort();
-        let apps = placements.into_iter().map(|(framework, id, placement)| {
-            let work = Work::of_app(&agents, framework, &schedulers[id], &volumes[id], placement);
-            Rc::new(work)
-        });
+        let mut apps = Vec::new();
+        let mut retrying = Vec::new();
+        for (framework, id, placement) in placements {
+            let (services, volumes) = (&schedulers[id], &volumes[id]);
+            let app_id = placement.definition.app.id.clone();
+            let work = Work::of_app(&agents, framework, services, volumes, placement);
+            if work.retries_in_free_capacity(export)
+                && let Some(placement) = services.placement(&app_id)
+            {
+                let works = Reliability::Works;
+                let work = Work::assuming(works, &agents, framework, services, volumes, placement);
+                retrying.push(Progress::of_missing(&Rc::new(work)));
+            }
+            apps.push(Rc::new(work));
+        }
+        retrying.retain(|one| one.missing() > 0 && one.work.why_blocked.is_none());
         let mut capacity = Capacity {
-            apps: apps.collect(),
+            apps,
+            retrying,
             instances: alloc::vec![Vec::new(); agents.all.len()],
             agents,
             schedulers,

@@ -4,6 +4,7 @@
 use crate::available::{Arrival, Available};
 use crate::preemption::all_preempt_freely;
 use crate::progress::Progress;
+use crate::work::Work;
 use crate::{Capacity, Joining, Preempted, Shortfall, Uncertainty, Verdict, proof};
 use alloc::vec::Vec;
 use core::cmp::Reverse;
@@ -38,6 +39,15 @@ pub struct Question<'a> {
     pub is_ordered: bool,
     /// The total resources of other waiting tasks, whose individual sizes are unknown.
     pub hidden: Resources,
+    /// Whether the apps that keep failing compete too.
+    pub has_retries: bool,
+}
+
+impl Question<'_> {
+    pub fn has_app(&self, work: &Work) -> bool {
+        let mut subjects = self.subjects.iter();
+        subjects.any(|progress| progress.work.is_same_app(work))
+    }
 }
 
 /// One possible order in which apps receive offers and progress. The prediction tries several such
@@ -130,18 +140,20 @@ impl Capacity<'_> {
         // A stuck app can advance only if kills free resources, or if the app's role gets more
         // quota. An outage frees no resources, but it does free quota.
         let may_advance = |one: &&Progress| frees_resources || self.frees_quota(question, one);
-        let is_subject = |other: &Progress| {
-            let mut subjects = question.subjects.iter();
-            subjects.any(|progress| progress.work.is_same_app(&other.work))
-        };
-        let others = self.stuck.iter().filter(may_advance).chain(&self.advancing);
+        let retrying = self.retrying.iter().filter(|_| question.has_retries);
+        let others = self
+            .stuck
+            .iter()
+            .filter(may_advance)
+            .chain(&self.advancing)
+            .chain(retrying);
         // A preemptible rival loses again whatever it takes first.
         let is_free_to_preempt = all_preempt_freely(&self.agents, &question.subjects);
         let yields = |other: &Progress| {
             is_free_to_preempt && self.agents.export.always_yields(&other.work.role)
         };
         others
-            .filter(|other| !is_subject(other) && !yields(other))
+            .filter(|other| !question.has_app(&other.work) && !yields(other))
             .collect()
     }
 

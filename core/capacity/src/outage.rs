@@ -87,6 +87,7 @@ impl Capacity<'_> {
             subjects: Vec::new(),
             is_ordered: false,
             hidden: Resources::EMPTY,
+            has_retries: false,
         };
         let mut by_app: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
         for agent in &agents {

@@ -139,6 +139,12 @@ impl Work {
         self.is_app && self.can_claim_now()
     }
 
+    /// Whether the app keeps failing, and nothing is reserved or held for its next attempt.
+    pub fn retries_in_free_capacity(&self, export: &Export) -> bool {
+        let is_held = |claim: &tepui_export::Claim| self.is_claimant(claim) && claim.has_holds();
+        self.keeps_failing && !self.has_volumes() && !export.claims.iter().any(is_held)
+    }
+
     /// New named volumes only use free capacity.
     fn can_claim_now(&self) -> bool {
         !self.is_claim_paused && self.new_set.is_none() && self.needs.claimed_amounts().is_some()
@@ -402,8 +408,26 @@ impl Capacity<'_> {
         }
     }
 
+    /// Decides a question. It must also fit if the apps that keep failing come first, because they
+    /// keep what their tasks free.
+    pub(crate) fn decide(&self, question: Question<'_>) -> Verdict {
+        let mut retrying = self.retrying.iter();
+        let Some(rival) = retrying.find(|one| !question.has_app(&one.work)) else {
+            return self.decide_with_holds(question);
+        };
+        let with_retries = Question {
+            has_retries: true,
+            ..question.clone()
+        };
+        let verdict = self.decide_with_holds(question);
+        if verdict.fits() && !self.decide_with_holds(with_retries).fits() {
+            return Verdict::CannotTell(Uncertainty::Retries(rival.work.name.clone()));
+        }
+        verdict
+    }
+
     /// Decides a question, given the capacity that is held for other work.
-    pub(crate) fn decide(&self, mut question: Question<'_>) -> Verdict {
+    fn decide_with_holds(&self, mut question: Question<'_>) -> Verdict {
         let export = self.agents.export;
         let is_free_to_preempt = all_preempt_freely(&self.agents, &question.subjects);
         if is_free_to_preempt {

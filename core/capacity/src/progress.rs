@@ -95,6 +95,16 @@ impl Progress {
         }
     }
 
+    /// Like [`Self::new`], for an app whose new tasks never become ready. It stops no old ones.
+    pub fn of_missing(work: &Rc<Work>) -> Progress {
+        let mut progress = Progress::new(work);
+        let launchable = progress.launchable();
+        progress.old.clear();
+        progress.surplus.clear();
+        progress.kept = work.wanted.saturating_sub(launchable);
+        progress
+    }
+
     pub fn missing(&self) -> usize {
         self.work.wanted.saturating_sub(self.kept)
     }

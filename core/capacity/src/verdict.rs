@@ -209,6 +209,8 @@ pub enum Uncertainty {
     HiddenLoad,
     /// Some instances of the app fail, and others do not.
     Failures(Name),
+    /// This other app keeps failing, and its next tasks may take the capacity first.
+    Retries(Name),
     /// The scheduler's state was restored by a rescue, and the scheduler is still searching the
     /// agents for newer volumes of the app.
     Rescued(Name),
@@ -233,6 +235,8 @@ pub enum Uncertainty {
     Claimed(String),
     /// This app changes too, and may itself be preempted.
     PreemptibleApp(Name),
+    /// This domain needs an app that may lose its last instance to a preemption.
+    PreemptedDomain(String, String),
     /// The every-agent app must preempt tasks on this host, which its scheduler may not know.
     UnseenHost(Name, String),
     /// The app's reservations may be able to grow by preemption.
@@ -303,6 +307,10 @@ impl fmt::Display for Uncertainty {
                 "Instances of {id} are failing or not ready, so new ones may fail too: see \
                  `tepui why {id}`."
             ),
+            Uncertainty::Retries(Name { id, .. }) => format!(
+                "{id} keeps failing, and its next attempt may take the capacity first: see `tepui \
+                 why {id}`."
+            ),
             Uncertainty::Rescued(name) => format!(
                 "The masters were rescued, and the search for newer volumes of {name} is not over."
             ),
@@ -337,6 +345,10 @@ impl fmt::Display for Uncertainty {
             Uncertainty::PreemptibleApp(name) => {
                 format!("Instances of {name} may be preempted meanwhile.")
             }
+            Uncertainty::PreemptedDomain(domain, app) => format!(
+                "It fits only by preemption. That may stop the last instance of {app}, and with it \
+                 {domain}."
+            ),
             Uncertainty::UnseenHost(name, host) => format!(
                 "{name} must preempt tasks on {host}, but its scheduler may have had no offer from \
                  there yet."

@@ -184,6 +184,21 @@ impl Work {
         volumes: &NamedVolumes,
         placement: AppPlacement,
     ) -> Work {
+        let export = agents.export;
+        let app = &placement.definition.app;
+        let reliability = services.reliability(app, export.taken_at, &|id| export.answers(id));
+        Work::assuming(reliability, agents, framework, services, volumes, placement)
+    }
+
+    /// Like [`Work::of_app`], whatever the evidence about the app's tasks says.
+    pub fn assuming(
+        reliability: Reliability,
+        agents: &Agents<'_>,
+        framework: &Framework,
+        services: &Services,
+        volumes: &NamedVolumes,
+        placement: AppPlacement,
+    ) -> Work {
         // No `..` here, so that each new rule of the scheduler must be handled.
         let AppPlacement {
             definition,
@@ -236,12 +251,10 @@ impl Work {
             ..Work::new(framework, app.id.as_str(), role, needs, wanted)
         };
         work.apply_constraints(&app.constraints);
-        let export = agents.export;
-        let reliability = services.reliability(app, export.taken_at, &|id| export.answers(id));
         for instance in instances {
             work.add_instance(agents, instance, app, reliability);
         }
-        work.apply_reliability(reliability, export.taken_at);
+        work.apply_reliability(reliability, agents.export.taken_at);
         if work.is_on_every_agent {
             work.want_every_agent(agents);
         }

@@ -2,7 +2,7 @@
 
 use super::{Absent, Impact, Lasts, Stop};
 use crate::work::{Instance, Work, is_late, kills_from_scheduler};
-use crate::{Capacity, Cause, Error, Outage, Verdict};
+use crate::{Capacity, Cause, Error, Outage, Preempted, Uncertainty, Verdict};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -10,6 +10,7 @@ use core::cmp::Reverse;
 use core::time::Duration;
 use tepui_core::ids::FrameworkId;
 use tepui_core::placement::may_preempt;
+use tepui_core::resources::Role;
 use tepui_services::{Change, PathId};
 
 impl Capacity<'_> {
@@ -114,6 +115,30 @@ impl Capacity<'_> {
             roles.iter().any(|role| may_preempt(marked, role, own))
         };
         self.preemptible_apps().filter(is_endangered).collect()
+    }
+
+    /// A domain that may stop answering if work in `roles` preempts these or other tasks. The
+    /// master's choice depends on timing, so an app with few instances is never safe.
+    pub(crate) fn endangered_domain(
+        &self,
+        roles: &BTreeSet<Role>,
+        victims: &[Preempted],
+    ) -> Option<Uncertainty> {
+        let marked = &self.agents.export.operator.preemptible;
+        let is_endangered = |app: &usize| {
+            let work = &self.apps[*app];
+            work.instances.len() <= victims.len()
+                && roles
+                    .iter()
+                    .any(|role| may_preempt(marked, role, &work.role))
+        };
+        let apps = self.preemptible_apps().filter(is_endangered);
+        let stops = self.with_dependents(apps.map(|app| (Lasts::Unknown, app)).collect());
+        stops.into_iter().find_map(|stop| {
+            let domain = stop.domains.into_iter().next()?;
+            let app = stop.depends_on.unwrap_or(stop.app);
+            Some(Uncertainty::PreemptedDomain(domain, app))
+        })
     }
 
     fn is_routed(&self, app: usize) -> bool {

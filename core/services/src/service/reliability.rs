@@ -133,8 +133,11 @@ impl Service {
         };
         let is_current = is_soon_after(now) || own.iter().any(is_unproven_retry);
         // The exit is the only evidence about a previous version. It may have been broken, even
-        // though a rolling update that waits for approval falls back to it.
-        let is_last_sign = own.is_empty() && self.config() != Some(config);
+        // though a rolling update that waits for approval falls back to it. The same holds for an
+        // app that has got no replacement since, for example because its deployment is paused.
+        let mut active = self.active.iter().map(|active| &active.app);
+        let lacks_replacement = active.any(|app| app.instances > 0 && !app.is_step());
+        let is_last_sign = own.is_empty() && (self.config() != Some(config) || lacks_replacement);
         // An app that was scaled to 0 soon after a task exited may have been suspended because it
         // was crashing.
         let was_failing_when_suspended = self

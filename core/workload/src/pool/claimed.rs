@@ -131,10 +131,11 @@ impl Claimed {
         self.status.as_ref().map(|status| status.state)
     }
 
-    /// Whether the master has found no agent for the claim.
+    /// Whether the master has found no agent on which the work can start, at once or by preemption.
+    /// A hold may gather for hours.
     pub(super) fn has_no_place(&self) -> bool {
-        use ClaimState::{Impossible, Waiting};
-        matches!(self.state(), Some(Waiting | Impossible))
+        use ClaimState::{Holding, Impossible, Waiting};
+        matches!(self.state(), Some(Waiting | Holding | Impossible))
     }
 
     /// Whether the master cannot serve the claim until agents or quotas change.

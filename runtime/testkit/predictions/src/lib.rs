@@ -286,6 +286,19 @@ mod tests {
             (400_559, "victims beside a guarantee that is not met"),
             (500_851, "a new volume beside held capacity"),
             (506_028, "capacity that is kept for crashing apps"),
+            (606_311, "ports for the holds of two roles"),
+            (607_089, "an update that waits for what another app holds"),
+            (620_515, "a vacancy beside a guarantee that is not met"),
+            (
+                622_643,
+                "a job that preempts the last instance for a domain",
+            ),
+            (623_867, "even groups beside idle held capacity"),
+            (627_786, "a crashing app whose deployment is paused"),
+            (628_879, "a vacancy that only a victim can complete"),
+            (649_524, "an unchanged app that waits for an earlier step"),
+            (663_600, "the next attempt of a crashing app"),
+            (669_777, "a waiting app that takes what scaling down frees"),
         ];
         for (seed, cause) in seeds {
             results.add_simulated(seed, directory.path()).unwrap();

@@ -37,20 +37,35 @@ pub fn uncertainty(cluster: &Cluster, change: &Change, seeds: &[u64]) -> Option<
         one.app().is_resident() && one.waits() && one.reliability.contains(&Reliability::Fails)
     };
     let has_load = !cluster.export.waiting.is_zero() || cluster.apps.values().any(reserves_later);
-    // If the change removes an app, waiting apps compete for its resources: they are offered at the
-    // same time as the new apps request theirs.
-    let races = !change.orders.removed.is_empty() && cluster.apps.values().any(Service::waits);
+    // Waiting apps compete for what the change frees, and the runs do not know for how long each
+    // has waited.
+    let orders = &change.orders;
+    let mut changed = orders.after.keys();
+    let may_free = !orders.removed.is_empty() || changed.any(|id| cluster.apps.contains_key(id));
+    let mut others = cluster.apps.iter();
+    let races = may_free && others.any(|(id, one)| one.waits() && !orders.after.contains_key(id));
+    let mut apps = cluster.apps.values();
+    let retries = apps.any(|one| one.reliability.contains(&Reliability::Fails));
     let holder = app_with_hold(cluster, change);
     // The runs continue no procedure, so its apps take nothing on their new host.
     let arrives = !cluster.export.procedures.arriving.is_empty();
-    let has_rival = has_load || races || arrives;
+    // The runs do not judge the apps that they preempt.
+    let has_victims = cluster.apps.values().any(|one| {
+        let role = cluster.role_of(one.app());
+        role.is_some_and(|role| cluster.export.operator.is_preemptible(role))
+    });
+    let has_rival = has_load || races || retries || arrives || has_victims;
     if searched.is_none() && hit.is_none() && holder.is_none() && !has_rival {
         return None;
     }
     let verdicts = verdicts(cluster, change, seeds)?;
     for verdict in &verdicts {
         if let Verdict::CannotTell(
-            why @ (Uncertainty::HiddenLoad | Uncertainty::Claimed(_) | Uncertainty::Gang(_)),
+            why @ (Uncertainty::HiddenLoad
+            | Uncertainty::Claimed(_)
+            | Uncertainty::Gang(_)
+            | Uncertainty::PreemptedDomain(..)
+            | Uncertainty::Retries(_)),
         ) = verdict
         {
             return Some(why.to_string());

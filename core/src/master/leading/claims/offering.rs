@@ -5,13 +5,13 @@ use super::super::notice::Notice;
 use super::super::offers::OfferOutcome;
 use super::super::out::Out;
 use super::planning::FIRM_TIMEOUT;
-use super::standing::{Answer, Key};
+use super::standing::{Answer, Held, Key};
 use crate::allocator::Allocation;
 use crate::ids::AgentId;
 use crate::master::arena::{AgentIndex, FrameworkIndex, TaskIndex};
 use crate::message::scheduler::ToScheduler;
 use crate::model::{CLAIM_AGENTS_MAX, ClaimState, ClaimStatus, Hold};
-use crate::resources::{Quantities, Resource, Resources, Value};
+use crate::resources::{Quantities, Resource, Resources, Role, Value};
 use crate::time::{Time, Wall};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -34,6 +34,21 @@ const fn is_scalar(item: &Resource) -> bool {
     matches!(item.value, Value::Scalar(_))
 }
 
+/// Who gets the ports of the agents in one offer of a framework's holds.
+#[derive(Default)]
+struct PortShares {
+    /// The role that has a complete hold on an agent.
+    roles: BTreeMap<AgentIndex, Role>,
+    /// The claims that wait for the next offer.
+    deferred: BTreeSet<Key>,
+}
+
+impl PortShares {
+    fn allows(&self, agent: AgentIndex, role: &Role) -> bool {
+        self.roles.get(&agent).is_none_or(|owner| owner == role)
+    }
+}
+
 impl Leading {
     /// The frameworks whose holds have something new to offer.
     pub(super) fn claimants_to_offer(&self) -> Vec<FrameworkIndex> {
@@ -44,7 +59,7 @@ impl Leading {
                 let standing = &self.claims[*key];
                 (claimant.has_revived && !standing.filled.is_empty())
                     || (!is_paused && self.claims.has_grown(*key))
-                    || (standing.answer == Answer::NotAsked && self.claims.is_ready(*key))
+                    || self.awaits_offer(*key)
             };
             if !self.claims.has_offers(framework) && claimant.keys.iter().any(has_news) {
                 due.push(framework);
@@ -115,10 +130,47 @@ impl Leading {
         true
     }
 
-    /// Moves all that is held for a framework into `grants`.
+    /// An offer has one role, so only one role of a framework can get an agent's ports at a time.
+    /// Claims take turns if their complete holds would need the same ones.
+    fn share_ports(&self, framework: FrameworkIndex) -> PortShares {
+        let mut shares = PortShares::default();
+        let mut keys = self.claims.keys_of(framework).to_vec();
+        let role_of = |key: &Key| &self.claims[*key].claim.role;
+        if keys.iter().all(|key| role_of(key) == role_of(&keys[0])) {
+            return shares;
+        }
+        keys.sort_by_cached_key(|key| (!self.awaits_offer(*key), !self.claims[*key].has_grown));
+        for key in keys {
+            let role = role_of(&key);
+            let is_complete = |agent: &AgentIndex| {
+                let held = self.claims.hold(key, *agent);
+                held.is_some_and(Held::is_complete)
+            };
+            let filled = self.claims[key].filled.iter().copied();
+            let agents = Vec::from_iter(filled.filter(is_complete));
+            if agents.iter().all(|agent| shares.allows(*agent, role)) {
+                let taken = agents.into_iter().map(|agent| (agent, role.clone()));
+                shares.roles.extend(taken);
+            } else {
+                shares.deferred.insert(key);
+            }
+        }
+        shares
+    }
+
+    /// Whether a claim has enough for a launch, and has not been offered that.
+    fn awaits_offer(&self, key: Key) -> bool {
+        self.claims[key].answer == Answer::NotAsked && self.claims.is_ready(key)
+    }
+
+    /// Moves all that is held for a framework into `grants`, unless it must wait for its ports.
     fn draw_holds(&mut self, framework: FrameworkIndex, grants: &mut Vec<Allocation>) {
         let before = grants.len();
+        let ports = self.share_ports(framework);
         for key in self.claims.keys_of(framework).to_vec() {
+            if ports.deferred.contains(&key) {
+                continue;
+            }
             let is_ready = self.claims.is_ready(key);
             let standing = self.claims.standing_mut(key);
             if is_ready && standing.answer == Answer::NotAsked {
@@ -129,17 +181,20 @@ impl Leading {
             standing.has_grown = false;
             for agent in standing.filled.clone() {
                 let is_complete = self.claims.hold_mut(key, agent).is_complete();
-                let resources = self.claims.drain(key, agent);
+                let mut resources = self.claims.drain(key, agent);
                 let held = self.claims.hold_mut(key, agent);
                 held.is_final = may_launch && is_complete;
                 held.offered = resources.quantities();
                 held.shown = held.offered.clone();
-                let sum = resources.checked_add(&self.take_extras(key, agent));
+                if ports.allows(agent, &role) {
+                    let sum = resources.checked_add(&self.take_extras(key, agent));
+                    resources = sum.expect("both are parts of one agent");
+                }
                 grants.push(Allocation {
                     framework,
                     role: role.clone(),
                     agent,
-                    resources: sum.expect("both are parts of one agent"),
+                    resources,
                 });
             }
         }

@@ -140,14 +140,32 @@ impl Survey {
                 unmet.add(&state.quotas[role].guarantees.saturating_sub(used));
             }
         }
-        for (name, milli) in unmet.iter() {
-            set_limit(
-                &mut survey.free_max,
-                name,
-                all_available.milli(name) - milli,
-            );
+        if !unmet.is_zero() {
+            survey.leave_to_guarantees(leading, &all_available, &unmet);
         }
         survey
+    }
+
+    /// Limits the claim to what the `unmet` guarantees leave, or to what its firm holds have.
+    fn leave_to_guarantees(&mut self, leading: &Leading, all: &Quantities, unmet: &Quantities) {
+        let mut own = Quantities::ZERO;
+        for (_, held) in leading.claims.holds_of(self.key) {
+            if held.is_firm {
+                own.add(&held.amounts());
+            }
+        }
+        for (name, milli) in unmet.iter() {
+            let most = (all.milli(name) - milli).max(own.milli(name));
+            set_limit(&mut self.free_max, name, most);
+        }
+        for (agent, site) in self.agents.iter().zip(&mut self.sites) {
+            // A hold without victims cannot grow beyond this limit, so its parts must not count on
+            // more. A hold that began as a vacancy has not been checked yet.
+            let held = leading.claims.hold(self.key, *agent);
+            if held.is_some_and(|held| held.is_firm && !held.has_victims) {
+                site.available = capped(&site.available, &self.free_max);
+            }
+        }
     }
 
     /// The sites without the capacity that other claims need in order to ever complete their holds.

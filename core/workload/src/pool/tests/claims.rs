@@ -166,19 +166,21 @@ fn new_volumes_are_claimed_only_on_the_root_disk() {
 
 #[test]
 fn groups_are_claimed_in_rounds_and_become_uneven_only_after_the_timeout() {
-    let mut pool = claiming_pool();
-    let mut census = with_instance_on_a("rack:GROUP_BY");
-    let not_r1 = rack(Test::Differs("r1".into()));
-    let claim = claim_of(&mut pool, &needs(2, &[]), 5, &census).unwrap();
-    assert!(claim.count == 2 && claim.agents[0].contains(&not_r1));
-    // Both groups are equal now, but a task may already be stopping for the round's second part.
-    census.add(&Agent::of(&offer("b", "cpus:1", "rack:r2")));
-    pool.claim(terms("app", 0), &needs(2, &[]), 4, &census);
-    let claim = sent(&mut pool, 300).unwrap().remove(0);
-    assert!(claim.count == 1 && claim.agents[0].contains(&not_r1));
-    pool.on_claims(&[status("app", ClaimState::Waiting, "")]);
-    assert_eq!(sent(&mut pool, 3_249), None);
-    assert!(!sent(&mut pool, 3_250).unwrap()[0].agents[0].contains(&not_r1));
+    for state in [ClaimState::Waiting, ClaimState::Holding] {
+        let mut pool = claiming_pool();
+        let mut census = with_instance_on_a("rack:GROUP_BY");
+        let not_r1 = rack(Test::Differs("r1".into()));
+        let claim = claim_of(&mut pool, &needs(2, &[]), 5, &census).unwrap();
+        assert!(claim.count == 2 && claim.agents[0].contains(&not_r1));
+        // Both groups are equal now, but a task may already be stopping for the round's second part.
+        census.add(&Agent::of(&offer("b", "cpus:1", "rack:r2")));
+        pool.claim(terms("app", 0), &needs(2, &[]), 4, &census);
+        let claim = sent(&mut pool, 300).unwrap().remove(0);
+        assert!(claim.count == 1 && claim.agents[0].contains(&not_r1));
+        pool.on_claims(&[status("app", state, "")]);
+        assert_eq!(sent(&mut pool, 3_249), None);
+        assert!(!sent(&mut pool, 3_250).unwrap()[0].agents[0].contains(&not_r1));
+    }
 }
 
 #[test]

@@ -198,3 +198,43 @@ fn a_claim_gets_what_its_victims_free_although_a_guarantee_is_not_met() {
     cluster.end("a1", TaskState::Killed);
     assert_eq!(cluster.state("/shop"), ClaimState::Ready);
 }
+
+#[test]
+fn a_complete_hold_gets_the_ports_beside_a_hold_of_another_role() {
+    // The first claim gathers beside the second one, or is complete too.
+    for (amounts, expected) in [("cpus:3", &["web"][..]), ("cpus:1", &["team", "web"])] {
+        let mut cluster = Cluster::new(&config(Some(300)), &[&[2, 2]]);
+        let mut info = in_role("web");
+        info.id = Some(cluster.web.clone());
+        info.roles.push(role("team"));
+        info.capabilities.multi_role = true;
+        let call = Call::UpdateFramework {
+            suppressed_roles: info.roles.clone(),
+            framework: Arc::new(info),
+        };
+        assert_eq!(cluster.harness.ask(WEB, call), Ok(()));
+        let other = Claim {
+            role: role("team"),
+            ..claim("/team", amounts)
+        };
+        let own = claim("/web", "cpus:1");
+        cluster.claim(WEB, core::slice::from_ref(&other));
+        cluster.mark("team", amounts == "cpus:3");
+        cluster.claim(WEB, &[other, own]);
+        cluster.end("a0", TaskState::Finished);
+        let mut with_ports = Vec::new();
+        for _ in expected {
+            let offers = cluster.offers(&cluster.web);
+            for offer in &offers {
+                if offer.resources.iter().any(|item| item.name() == "ports") {
+                    with_ports.push(offer.role.to_string());
+                }
+            }
+            let offer_ids = offers.iter().map(|offer| offer.id.clone()).collect();
+            let filters = Filters::DEFAULT;
+            (cluster.harness).call(WEB, Call::Decline { offer_ids, filters });
+            cluster.harness.wait(Duration::from_millis(100));
+        }
+        assert_eq!(with_ports, expected, "{amounts}");
+    }
+}
