@@ -58,6 +58,8 @@ pub struct Available<'a> {
     /// If set, claims fill one agent after the other, in a random order with this seed. The
     /// master's own choice of victims depends on when each claim arrives.
     pub victim_order: Option<u64>,
+    /// Whether `GROUP_BY` still waits for even groups.
+    pub keeps_groups_even: bool,
     /// See [`Self::without_yielding`].
     is_without_yielding: bool,
     /// The minimum sizes of an offer. An offer is sent only if it reaches at least one of these
@@ -78,6 +80,7 @@ impl<'a> Available<'a> {
             usage: agents.usage.clone(),
             preempted: BTreeSet::new(),
             victim_order: None,
+            keeps_groups_even: false,
             is_without_yielding: false,
             least: Options::default().min_allocatable,
             new_volumes: VolumeCounts::new(),
@@ -336,7 +339,7 @@ impl<'a> Available<'a> {
         let mut waiting = Waiting::new(now);
         let census = &mut *work.census.borrow_mut();
         let mut placed = pool.place(now, demand, census, &mut waiting);
-        if placed.len() < demand.count && work.has_groups {
+        if placed.len() < demand.count && work.has_groups && !self.keeps_groups_even {
             let later = Now {
                 mono: now.mono + GROUP_BY_TIMEOUT,
                 ..now

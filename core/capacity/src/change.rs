@@ -434,21 +434,15 @@ impl<'a> Capacity<'a> {
         // Tasks that are already waiting do not fit into the current free capacity, but they
         // compete for the resources that killed tasks release.
         if self.frees_for_others(&subjects) {
-            hidden = self.waiting_before(&subjects).clone();
+            hidden = self.waiting_before(&subjects);
         }
-        let roles = BTreeSet::from_iter(subjects.iter().map(|one| one.work.role.clone()));
-        let mut verdict = self.decide(Question {
+        let verdict = self.decide(Question {
             available,
             subjects,
             is_ordered,
             hidden,
             has_retries: false,
         });
-        if let Verdict::FitsByPreempting(victims) = &verdict
-            && let Some(why) = self.endangered_domain(&roles, victims)
-        {
-            verdict = Verdict::CannotTell(why);
-        }
         Prediction { verdict, instances }
     }
 

@@ -12,6 +12,7 @@
 //! |---|---|
 //! | `change`, `outage` | turn a question into the apps that need capacity |
 //! | `impact` | what an outage means for domains, the leader and data |
+//! | `restarts` | the apps that an outage of their dependencies may restart |
 //! | `orders` | tries their orders, and reaches the verdict |
 //! | `proof` | proves that there is capacity in any order |
 //! | `work`, `progress` | the rules of one app, and its kills and launches in one order |
@@ -39,6 +40,7 @@ mod preemption;
 mod progress;
 mod proof;
 mod quota;
+mod restarts;
 #[cfg(any(test, feature = "sample"))]
 pub mod sample;
 mod verdict;

@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 use core::cmp::Reverse;
 use tepui_core::resources::Resources;
 use tepui_core::rng::SplitMix64;
+use tepui_export::Claim;
 
 /// All possible orders are tried if at most this many apps compete.
 const PERMUTED_MAX: usize = 5;
@@ -126,12 +127,17 @@ impl Capacity<'_> {
         agents.networks.of_instances(agents.export, &joining)
     }
 
-    /// Whether waiting work can take what the kills of `subjects` free.
+    /// Whether waiting work can take what the kills of `subjects` free, while those still need it.
     pub(crate) fn frees_for_others(&self, subjects: &[Progress]) -> bool {
-        match subjects {
-            [only] => only.has_kills() && !only.gets_back_its_own(&self.agents),
-            all => all.iter().any(Progress::has_kills),
+        let [only] = subjects else {
+            return subjects.iter().any(Progress::has_kills);
+        };
+        if !only.has_kills() || only.gets_back_its_own(&self.agents) || only.keeps_reservations() {
+            return false;
         }
+        let mut claims = self.agents.export.claims.iter();
+        let is_contested = !self.advancing.is_empty() || claims.any(Claim::has_holds);
+        is_contested || only.work.depends_on_first_choice || !only.starts_before_kills(&self.agents)
     }
 
     pub(crate) fn others<'q>(&'q self, question: &Question<'_>) -> Vec<&'q Progress> {
@@ -390,7 +396,7 @@ impl Trial<'_, '_> {
         }
         if let Arrival::Singly(seed) = order.arrival
             && seed >= SINGLY / 2
-            && subjects.len() > 1
+            && (subjects.len() > 1 || self.mixes_quota())
         {
             available.victim_order = Some(seed);
         }
@@ -431,6 +437,8 @@ fn advance(
     own: &mut [Progress],
     arrival: Arrival,
 ) {
+    // Claims are sent before groups may become uneven.
+    available.keeps_groups_even = available.victim_order.is_some();
     let mut has_advanced = true;
     while has_advanced && !available.agents.is_spent() && !own.iter().all(Progress::is_settled) {
         has_advanced = false;
@@ -446,6 +454,7 @@ fn advance(
         for progress in others.iter_mut().chain(&mut *own) {
             has_advanced |= progress.kill(available);
         }
+        has_advanced |= core::mem::take(&mut available.keeps_groups_even);
     }
 }
 

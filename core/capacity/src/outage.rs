@@ -129,10 +129,8 @@ impl Capacity<'_> {
             // outage frees.
             let mut subjects = question.subjects.iter();
             if subjects.any(|one| self.frees_quota(&question, one)) {
-                add(
-                    &mut question.hidden,
-                    self.waiting_before(&question.subjects),
-                );
+                let waiting = self.waiting_before(&question.subjects);
+                add(&mut question.hidden, &waiting);
             }
         }
         match scope {
@@ -143,7 +141,18 @@ impl Capacity<'_> {
                 stranded.extend(self.foreign_with_volumes(&agents));
             }
         }
+        let mut restarting = Vec::new();
+        if outage == Outage::Loss {
+            restarting = self.restarting_dependents(&by_app);
+        }
+        let with_restarts = (!restarting.is_empty()).then(|| question.clone());
         let mut verdict = self.decide_with_gangs(question, &agents, &foreign, scope);
+        if verdict.fits()
+            && let Some(question) = with_restarts
+            && let Some(name) = self.risky_restart(question, &restarting)
+        {
+            verdict = Verdict::CannotTell(Uncertainty::Dependent(name));
+        }
         if verdict.fits()
             && let Some(work) = self.app_that_loses_a_canary(&by_app)
         {
@@ -394,7 +403,7 @@ fn is_bound_to_host(task: &tepui_export::Task) -> bool {
     task.resources.has_volumes() || !task.mounts.is_empty()
 }
 
-fn replaced(work: &Rc<Work>, lost: &[usize], outage: Outage) -> Progress {
+pub fn replaced(work: &Rc<Work>, lost: &[usize], outage: Outage) -> Progress {
     let mut progress = Progress::new(work);
     progress.goal = Some(work.instances.len().min(work.wanted));
     progress.accepts_old = outage != Outage::StartFirst;

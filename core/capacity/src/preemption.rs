@@ -399,13 +399,34 @@ pub fn all_preempt_freely(agents: &Agents<'_>, subjects: &[Progress]) -> bool {
 }
 
 impl Capacity<'_> {
-    /// The resources of the waiting work that `subjects` cannot simply preempt.
-    pub(crate) fn waiting_before(&self, subjects: &[Progress]) -> &Resources {
+    /// The resources of the waiting work that competes with `subjects`, and that they cannot simply
+    /// preempt.
+    pub(crate) fn waiting_before(&self, subjects: &[Progress]) -> Resources {
         if all_preempt_freely(&self.agents, subjects) {
-            &self.waiting_unyielding
-        } else {
-            &self.waiting
+            return self.waiting_unyielding.clone();
         }
+        if let [only] = subjects
+            && !self.is_waited_for(&only.work.needs.accepted_roles)
+        {
+            return Resources::EMPTY;
+        }
+        self.waiting.clone()
+    }
+
+    /// Whether waiting work may use the resources of the `accepted` roles of an app.
+    fn is_waited_for(&self, accepted: &[Role]) -> bool {
+        let export = self.agents.export;
+        if accepted.is_empty() || accepted.iter().any(Role::is_any) || !export.gaps.is_empty() {
+            return true;
+        }
+        // The export lists a waiting task under only one of its framework's roles.
+        let others = export.frameworks.iter().filter(|one| one.apps().is_none());
+        let of_others = others.flat_map(|one| &one.info.roles);
+        let failing = self.apps.iter().filter(|work| work.keeps_failing);
+        let mut roles = (export.waiting_by_role.keys())
+            .chain(of_others)
+            .chain(failing.map(|work| &work.role));
+        roles.any(|role| accepted.iter().any(|own| own.covers(role)))
     }
 
     /// Decides a question. It must also fit if the apps that keep failing come first, because they
@@ -497,6 +518,10 @@ impl Capacity<'_> {
             if !other.work.name.id.is_empty() && question.subjects.iter().any(preempts) {
                 return Some(Uncertainty::PreemptibleApp(other.work.name.clone()));
             }
+        }
+        let roles = BTreeSet::from_iter(question.subjects.iter().map(|one| &one.work.role));
+        if let Some(uncertainty) = self.endangered_domain(&roles, victims) {
+            return Some(uncertainty);
         }
         let mut with_goal = question.subjects.iter().filter(|one| one.goal.is_some());
         if let Some(paused) = with_goal.find(|one| one.work.is_claim_paused && one.missing() > 0) {

@@ -142,6 +142,27 @@ impl Progress {
             && (self.old.iter()).all(|index| is_reusable(&work.instances[*index]))
     }
 
+    /// Whether each new task takes over the reservation of an old one, so that a kill frees nothing.
+    pub fn keeps_reservations(&self) -> bool {
+        let work = &self.work;
+        let is_reserved = |index: &usize| work.instances[*index].task.reservation.is_some();
+        work.has_volumes()
+            && !work.has_mounts
+            && !self.has_moves
+            && self.surplus.is_empty()
+            && self.old.len() == self.missing()
+            && self.old.iter().all(is_reserved)
+    }
+
+    /// Whether all new tasks start in free capacity, before the first old one has stopped.
+    pub fn starts_before_kills(&self, agents: &Agents<'_>) -> bool {
+        let mut trial = self.begin();
+        trial.launch(&mut Available::new(agents), Arrival::EmptiestFirst);
+        let has_all = trial.missing() == 0;
+        trial.end();
+        has_all
+    }
+
     pub fn is_settled(&self) -> bool {
         self.missing() == 0 && !self.has_kills()
     }

@@ -211,6 +211,8 @@ pub enum Uncertainty {
     Failures(Name),
     /// This other app keeps failing, and its next tasks may take the capacity first.
     Retries(Name),
+    /// The result depends on whether this app is restarted while its dependency is down.
+    Dependent(Name),
     /// The scheduler's state was restored by a rescue, and the scheduler is still searching the
     /// agents for newer volumes of the app.
     Rescued(Name),
@@ -310,6 +312,10 @@ impl fmt::Display for Uncertainty {
             Uncertainty::Retries(Name { id, .. }) => format!(
                 "{id} keeps failing, and its next attempt may take the capacity first: see `tepui \
                  why {id}`."
+            ),
+            Uncertainty::Dependent(name) => format!(
+                "{name} may fail its health checks while its dependency is down. Its new \
+                 instances may not fit, or may take the capacity first."
             ),
             Uncertainty::Rescued(name) => format!(
                 "The masters were rescued, and the search for newer volumes of {name} is not over."

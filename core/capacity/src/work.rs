@@ -266,7 +266,9 @@ impl Work {
         {
             work.uncertainty_if_fits = Some(Uncertainty::OpenDeployment(work.name.clone()));
         }
-        if is_searching {
+        // The volumes on the agents that answer are in the export, and are checked below.
+        let mut ids = agents.export.agents.keys();
+        if is_searching && ids.any(|id| !agents.export.answers(id)) {
             work.uncertainty_if_fits = Some(Uncertainty::Rescued(work.name.clone()));
         }
         if may_reclaim && (work.has_volumes() || !work.needs.disk.is_zero()) {

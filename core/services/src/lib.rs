@@ -66,7 +66,7 @@ pub use agent_jobs::{
 pub use api::*;
 pub use config::{Config, Reclaim, VolumeLimits};
 pub use definition::*;
-pub use routing::{InvalidPortList, PortList};
+pub use routing::{InvalidPortList, NETWORK_POLLING, PortList};
 pub use scheduler::Services;
 pub use service::SCRATCH_MARK;
 

@@ -121,7 +121,7 @@ impl Capacity<'_> {
     /// master's choice depends on timing, so an app with few instances is never safe.
     pub(crate) fn endangered_domain(
         &self,
-        roles: &BTreeSet<Role>,
+        roles: &BTreeSet<&Role>,
         victims: &[Preempted],
     ) -> Option<Uncertainty> {
         let marked = &self.agents.export.operator.preemptible;
@@ -173,7 +173,8 @@ impl Capacity<'_> {
 
     /// Describes these apps and their dependents. Each stops as long as its worst dependency.
     pub(super) fn with_dependents(&self, stopped: Vec<(Lasts, usize)>) -> Vec<Stop> {
-        self.follow(stopped, BTreeSet::new(), BTreeSet::new())
+        let stops = self.follow(stopped, BTreeSet::new(), BTreeSet::new());
+        stops.into_iter().map(|(_, stop)| stop).collect()
     }
 
     /// The unchanged apps that depend on an app which `change` removes or suspends. A dependency on
@@ -210,18 +211,28 @@ impl Capacity<'_> {
             let mut apps = changed.deployment.apps.iter();
             apps.any(|app| app.id.as_str() == stop.app)
         };
-        let mut stops = self.follow(stopped, redefined, groups);
-        stops.retain(|stop| !is_changed(stop));
-        Ok(stops)
+        let stops = self.follow(stopped, redefined, groups);
+        let stops = stops.into_iter().map(|(_, stop)| stop);
+        Ok(stops.filter(|stop| !is_changed(stop)).collect())
     }
 
-    /// Follows dependencies, except through the apps in `seen` and the names in `followed`.
+    /// The indices of the other apps with instances that depend on one of `apps`, directly or not.
+    pub(crate) fn dependents_of(&self, apps: impl Iterator<Item = usize>) -> Vec<usize> {
+        let roots = BTreeSet::from_iter(apps);
+        let stopped = roots.iter().map(|app| (Lasts::Unknown, *app)).collect();
+        let stops = self.follow(stopped, BTreeSet::new(), BTreeSet::new());
+        let all = stops.into_iter().map(|(app, _)| app);
+        all.filter(|app| !roots.contains(app)).collect()
+    }
+
+    /// Follows dependencies, except through the apps in `seen` and the names in `followed`. Returns
+    /// each stop with the index of its app.
     fn follow<'s>(
         &'s self,
         mut stopped: Vec<(Lasts, usize)>,
         mut seen: BTreeSet<usize>,
         mut followed: BTreeSet<&'s str>,
-    ) -> Vec<Stop> {
+    ) -> Vec<(usize, Stop)> {
         let links = self.links();
         stopped.sort_by_key(|(lasts, app)| (Reverse(*lasts), *app));
         let mut stops = Vec::new();
@@ -245,12 +256,13 @@ impl Capacity<'_> {
                 }
                 let domains = links.domains[app].iter().filter(|one| !one.is_redirect);
                 let cause: &String = &self.apps[root].name.id;
-                stops.push(Stop {
+                let stop = Stop {
                     app: work.name.id.clone(),
                     domains: domains.map(|one| one.address.clone()).collect(),
                     depends_on: (app != root).then(|| cause.clone()),
                     lasts,
-                });
+                };
+                stops.push((app, stop));
             }
         }
         stops

@@ -33,6 +33,7 @@ mod views;
 pub use ingress::{InvalidPortList, PortList};
 pub use interface::{Apps, Input, Order, Turn};
 use network::ClusterNetwork;
+pub use network::POLLING as NETWORK_POLLING;
 
 use crate::Writes;
 use crate::catalog::Catalog;

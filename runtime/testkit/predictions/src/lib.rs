@@ -299,6 +299,19 @@ mod tests {
             (649_524, "an unchanged app that waits for an earlier step"),
             (663_600, "the next attempt of a crashing app"),
             (669_777, "a waiting app that takes what scaling down frees"),
+            (710_149, "an app that moves while its dependency is down"),
+            (745_543, "victims, with a quota and reserved resources"),
+            (763_705, "a drain beside a lost host of the network"),
+            (764_664, "an open deployment that is rolled back"),
+            (
+                781_139,
+                "even groups that are claimed before they become uneven",
+            ),
+            (784_715, "a dependent that cannot restart on its host"),
+            (
+                784_819,
+                "a loss that preempts the last instance for a domain",
+            ),
         ];
         for (seed, cause) in seeds {
             results.add_simulated(seed, directory.path()).unwrap();

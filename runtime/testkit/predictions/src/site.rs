@@ -6,7 +6,7 @@ use crate::change::Change;
 use crate::cluster::Cluster;
 use crate::state::Truth;
 use crate::tools::{Answer, Prediction};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tepui_capacity::Capacity;
@@ -73,8 +73,14 @@ impl Cluster {
                 self.site.dependency = Some((app.id.clone(), needed.clone()));
                 self.features.push("an app that needs another");
             }
-            if let Some(first) = self.first.iter_mut().find(|one| one["id"] == app.id) {
-                first.clone_from(definition);
+            for first in &mut self.first {
+                let members = match first.get_mut("apps").and_then(Value::as_array_mut) {
+                    Some(members) => members.as_mut_slice(),
+                    None => std::slice::from_mut(first),
+                };
+                if let Some(own) = members.iter_mut().find(|one| one["id"] == app.id) {
+                    own.clone_from(definition);
+                }
             }
         }
     }

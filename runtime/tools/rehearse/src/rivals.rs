@@ -54,7 +54,9 @@ pub fn uncertainty(cluster: &Cluster, change: &Change, seeds: &[u64]) -> Option<
         let role = cluster.role_of(one.app());
         role.is_some_and(|role| cluster.export.operator.is_preemptible(role))
     });
-    let has_rival = has_load || races || retries || arrives || has_victims;
+    // In the runs, an app stays healthy without its dependencies.
+    let restarts = !change.losses.is_empty();
+    let has_rival = has_load || races || retries || restarts || arrives || has_victims;
     if searched.is_none() && hit.is_none() && holder.is_none() && !has_rival {
         return None;
     }
@@ -65,7 +67,8 @@ pub fn uncertainty(cluster: &Cluster, change: &Change, seeds: &[u64]) -> Option<
             | Uncertainty::Claimed(_)
             | Uncertainty::Gang(_)
             | Uncertainty::PreemptedDomain(..)
-            | Uncertainty::Retries(_)),
+            | Uncertainty::Retries(_)
+            | Uncertainty::Dependent(_)),
         ) = verdict
         {
             return Some(why.to_string());

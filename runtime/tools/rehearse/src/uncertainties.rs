@@ -88,6 +88,7 @@ pub fn find(cluster: &Cluster, change: &Change, runs: usize) -> Vec<String> {
     ));
     for service in concerned {
         uncertainties.extend(failing(change, service));
+        uncertainties.extend(failing_deployment(change, service));
         uncertainties.extend(paused_claim(cluster, change, service));
         uncertainties.extend(awaited_host(cluster, service));
         uncertainties.extend(lost_canary(cluster, service, &is_removed));
@@ -180,6 +181,17 @@ fn failing(change: &Change, service: &Service) -> Option<String> {
     let is_unknown = service.reliability.contains(&Reliability::Mixed)
         || (is_late && !service.reliability.contains(&Reliability::Fails));
     (is_unknown && starts_current).then(|| Uncertainty::Failures(name(service)).to_string())
+}
+
+/// Returns an uncertainty if the change keeps the version of an open deployment that may fail. The
+/// runs would count its rollback as a success.
+fn failing_deployment(change: &Change, service: &Service) -> Option<String> {
+    service.view.deployment.as_ref()?;
+    let id = service.app().id.as_str();
+    let after = change.orders.after.get(id)?;
+    let is_kept = after.instances > 0 && !change.orders.new_versions.contains(id);
+    (is_kept && service.reliability.contains(&Reliability::Fails))
+        .then(|| Uncertainty::OpenDeployment(name(service)).to_string())
 }
 
 /// Returns an uncertainty if the app's claim pauses while capacity is held that apps may take. In

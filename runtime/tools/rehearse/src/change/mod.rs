@@ -16,6 +16,7 @@ use tepui_commands::code;
 use tepui_core::resources::Role;
 use tepui_core::rng::SplitMix64;
 use tepui_process::cli::Failure;
+use tepui_services::{NETWORK_POLLING, Services};
 
 /// The maximum number of instances in a rehearsal. Larger rehearsals take minutes, and more memory
 /// than most computers have.
@@ -35,6 +36,8 @@ pub struct Change {
     pub span: Duration,
     /// The master's ping interval. A host can fail at any moment between two pings.
     pub ping_interval: Duration,
+    /// How long the simulated cluster runs before the change begins.
+    pub warm_up: Duration,
     pub programs: Programs,
     /// The minimum number of ready instances, by app. The empty name applies to all apps.
     pub at_least: BTreeMap<String, u32>,
@@ -64,6 +67,19 @@ fn unknown_app(id: &str) -> Failure {
     missing(format!("there is no app {id}: `tepui apps` lists them"))
 }
 
+/// The time after which a new scheduler behaves like the real one. It must reconcile its tasks. It
+/// also delays kills for the lost hosts of the cluster network at first, which would hide outages.
+fn warm_up(cluster: &Cluster) -> Duration {
+    let export = &cluster.export;
+    let network = cluster.services.as_ref().map(Services::network);
+    let has_network = network.is_some_and(|network| network.settings().is_some());
+    if has_network && export.agents.keys().any(|id| !export.answers(id)) {
+        NETWORK_POLLING
+    } else {
+        Duration::from_secs(1)
+    }
+}
+
 impl Change {
     /// Resolves the flags to a change. `programs` is `None` for a saved snapshot.
     pub fn of(
@@ -83,6 +99,7 @@ impl Change {
             },
             span: Duration::ZERO,
             ping_interval: cluster.export.settings.agent_ping_timeout,
+            warm_up: warm_up(cluster),
             programs: flags.programs.clone(),
             at_least: BTreeMap::new(),
             within: flags.within,
@@ -177,9 +194,7 @@ impl Change {
         };
         let is_second = self.deploys() || !self.drain.machines.is_empty();
         [
-            // Start after at least one second, so that the scheduler can first reconcile its tasks
-            // with the master.
-            Duration::from_secs(1) + up_to(self.ping_interval, !self.losses.is_empty()),
+            self.warm_up + up_to(self.ping_interval, !self.losses.is_empty()),
             up_to(self.span, self.deploys() && !self.drain.machines.is_empty()),
             up_to(self.span, is_second && !self.losses.is_empty()),
         ]
