@@ -11,6 +11,7 @@ use core::cmp::Reverse;
 use tepui_core::resources::Resources;
 use tepui_core::rng::SplitMix64;
 use tepui_export::Claim;
+use tepui_services::Services;
 
 /// All possible orders are tried if at most this many apps compete.
 const PERMUTED_MAX: usize = 5;
@@ -132,7 +133,12 @@ impl Capacity<'_> {
         let [only] = subjects else {
             return subjects.iter().any(Progress::has_kills);
         };
-        if !only.has_kills() || only.gets_back_its_own(&self.agents) || only.keeps_reservations() {
+        if !only.has_kills() || only.keeps_reservations() {
+            return false;
+        }
+        // Apps that wait for a search make no claims. Without claims, the master may keep nothing.
+        let is_searching = self.schedulers.values().any(Services::is_searching);
+        if !is_searching && only.gets_back_its_own(&self.agents) {
             return false;
         }
         let mut claims = self.agents.export.claims.iter();

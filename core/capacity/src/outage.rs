@@ -152,6 +152,10 @@ impl Capacity<'_> {
             && let Some(name) = self.risky_restart(question, &restarting)
         {
             verdict = Verdict::CannotTell(Uncertainty::Dependent(name));
+        } else if verdict.depends_on_order()
+            && let Some(app) = restarting.first()
+        {
+            verdict = Verdict::CannotTell(Uncertainty::Dependent(self.apps[*app].name.clone()));
         }
         if verdict.fits()
             && let Some(work) = self.app_that_loses_a_canary(&by_app)

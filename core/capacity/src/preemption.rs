@@ -441,7 +441,8 @@ impl Capacity<'_> {
             ..question.clone()
         };
         let verdict = self.decide_with_holds(question);
-        if verdict.fits() && !self.decide_with_holds(with_retries).fits() {
+        let is_at_risk = verdict.fits() && !self.decide_with_holds(with_retries).fits();
+        if is_at_risk || verdict.depends_on_order() {
             return Verdict::CannotTell(Uncertainty::Retries(rival.work.name.clone()));
         }
         verdict
@@ -496,7 +497,12 @@ impl Capacity<'_> {
     /// Withdraws a verdict that depends on a part of preemption which is not modelled.
     fn with_unknowns(&self, question: &Question<'_>, verdict: Verdict) -> Verdict {
         let uncertainty = match &verdict {
-            Verdict::FitsByPreempting(victims) => self.unknown_with_victims(question, victims),
+            Verdict::FitsByPreempting(victims) => (self.endangered_domain(question, victims.len()))
+                .or_else(|| self.unknown_with_victims(question, victims)),
+            _ if verdict.depends_on_order() => {
+                let tasks = question.subjects.iter().map(Progress::missing).sum();
+                self.endangered_domain(question, tasks)
+            }
             Verdict::DoesNotFit(all) if all.iter().all(|one| one.cause != Cause::Blocked) => {
                 self.unknown_with_shortfall(question)
             }
@@ -518,10 +524,6 @@ impl Capacity<'_> {
             if !other.work.name.id.is_empty() && question.subjects.iter().any(preempts) {
                 return Some(Uncertainty::PreemptibleApp(other.work.name.clone()));
             }
-        }
-        let roles = BTreeSet::from_iter(question.subjects.iter().map(|one| &one.work.role));
-        if let Some(uncertainty) = self.endangered_domain(&roles, victims) {
-            return Some(uncertainty);
         }
         let mut with_goal = question.subjects.iter().filter(|one| one.goal.is_some());
         if let Some(paused) = with_goal.find(|one| one.work.is_claim_paused && one.missing() > 0) {

@@ -142,7 +142,7 @@ impl Progress {
             && (self.old.iter()).all(|index| is_reusable(&work.instances[*index]))
     }
 
-    /// Whether each new task takes over the reservation of an old one, so that a kill frees nothing.
+    /// Whether each new task takes over an old one's reservation, so that a kill frees nothing.
     pub fn keeps_reservations(&self) -> bool {
         let work = &self.work;
         let is_reserved = |index: &usize| work.instances[*index].task.reservation.is_some();

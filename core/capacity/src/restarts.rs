@@ -7,6 +7,9 @@ use crate::{Capacity, Name, Outage};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
+/// The restarts of more apps than this are not simulated.
+const RESTARTING_MAX: usize = 200;
+
 impl Capacity<'_> {
     /// The indices of these apps. `lost` maps the index of each app to its lost instances.
     pub(crate) fn restarting_dependents(&self, lost: &BTreeMap<usize, Vec<usize>>) -> Vec<usize> {
@@ -27,6 +30,9 @@ impl Capacity<'_> {
         mut question: Question<'_>,
         restarting: &[usize],
     ) -> Option<Name> {
+        if let Some(app) = restarting.get(RESTARTING_MAX) {
+            return Some(self.apps[*app].name.clone());
+        }
         let mut moving = None;
         for work in restarting.iter().map(|app| &self.apps[*app]) {
             // An instance gets back its own capacity only on an agent that takes new tasks.
@@ -34,18 +40,18 @@ impl Capacity<'_> {
             if hosts.any(|host| !host.is_open || host.excludes_claims) {
                 return Some(work.name.clone());
             }
-            if work.is_tied_to_agents() {
+            let is_left = |index: &usize| question.available.is_open(work.instances[*index].agent);
+            let left = Vec::from_iter((0..work.instances.len()).filter(is_left));
+            if work.is_tied_to_agents() || left.is_empty() {
                 continue;
             }
             moving.get_or_insert(&work.name);
-            let all = Vec::from_iter(0..work.instances.len());
-            let mut rival = replaced(work, &all, Outage::Loss);
+            // The question already has the app's lost instances, with their goal.
+            let mut rival = replaced(work, &left, Outage::Loss);
             rival.goal = None;
-            question.subjects.retain(|one| !one.work.is_same_app(work));
             question.subjects.push(rival);
-            for one in &work.instances {
-                let used = self.agents.used_by(&work.framework_id, &one.task.id);
-                if let Some(used) = used.filter(|_| question.available.is_open(one.agent)) {
+            for one in left.iter().map(|index| &work.instances[*index]) {
+                if let Some(used) = self.agents.used_by(&work.framework_id, &one.task.id) {
                     question.available.release(one.agent, used);
                 }
             }

@@ -36,6 +36,13 @@ impl Verdict {
     pub const fn fits(&self) -> bool {
         matches!(self, Verdict::Fits | Verdict::FitsByPreempting(_))
     }
+
+    /// Whether only the order of placements is in doubt. A rehearsal settles that, so a doubt that
+    /// it cannot settle must take the place of this one.
+    pub(crate) const fn depends_on_order(&self) -> bool {
+        use Uncertainty::{Order, TooManyApps};
+        matches!(self, Verdict::CannotTell(Order(_) | TooManyApps(_)))
+    }
 }
 
 /// A task that the master would stop, so that other work fits.
@@ -278,6 +285,34 @@ fn slow_victim_text(app: &str, work: &str, grace: Duration) -> String {
     )
 }
 
+fn failures_text(id: &str) -> String {
+    format!(
+        "Instances of {id} are failing or not ready, so new ones may fail too: see \
+         `tepui why {id}`."
+    )
+}
+
+fn retries_text(id: &str) -> String {
+    format!(
+        "{id} keeps failing, and its next attempt may take the capacity first: see `tepui \
+         why {id}`."
+    )
+}
+
+fn dependent_text(name: &Name) -> String {
+    format!(
+        "{name} may fail its health checks while its dependency is down. Its new \
+         instances may not fit, or may take the capacity first."
+    )
+}
+
+fn paused_claim_text(name: &Name) -> String {
+    format!(
+        "{name} has kept crashing, so it takes no capacity from other work for a while, \
+         and may have to wait: see `tepui why {name}`."
+    )
+}
+
 const DEPENDS_ON_STEPS: &str =
     "It depends on the order of its steps and dependencies. `tepui rehearse` simulates that.";
 
@@ -305,18 +340,9 @@ impl fmt::Display for Uncertainty {
                 "{} does not fit unless the volumes of removed apps are deleted.",
                 name.id
             ),
-            Uncertainty::Failures(Name { id, .. }) => format!(
-                "Instances of {id} are failing or not ready, so new ones may fail too: see \
-                 `tepui why {id}`."
-            ),
-            Uncertainty::Retries(Name { id, .. }) => format!(
-                "{id} keeps failing, and its next attempt may take the capacity first: see `tepui \
-                 why {id}`."
-            ),
-            Uncertainty::Dependent(name) => format!(
-                "{name} may fail its health checks while its dependency is down. Its new \
-                 instances may not fit, or may take the capacity first."
-            ),
+            Uncertainty::Failures(Name { id, .. }) => failures_text(id),
+            Uncertainty::Retries(Name { id, .. }) => retries_text(id),
+            Uncertainty::Dependent(name) => dependent_text(name),
             Uncertainty::Rescued(name) => format!(
                 "The masters were rescued, and the search for newer volumes of {name} is not over."
             ),
@@ -351,10 +377,9 @@ impl fmt::Display for Uncertainty {
             Uncertainty::PreemptibleApp(name) => {
                 format!("Instances of {name} may be preempted meanwhile.")
             }
-            Uncertainty::PreemptedDomain(domain, app) => format!(
-                "It fits only by preemption. That may stop the last instance of {app}, and with it \
-                 {domain}."
-            ),
+            Uncertainty::PreemptedDomain(domain, app) => {
+                format!("A preemption may stop the last instance of {app}, and with it {domain}.")
+            }
             Uncertainty::UnseenHost(name, host) => format!(
                 "{name} must preempt tasks on {host}, but its scheduler may have had no offer from \
                  there yet."
@@ -367,10 +392,7 @@ impl fmt::Display for Uncertainty {
                 "{name} fits only into revocable resources, which depend on what other tasks \
                  leave idle."
             ),
-            Uncertainty::ClaimPaused(name) => format!(
-                "{name} has kept crashing, so it takes no capacity from other work for a while, \
-                 and may have to wait: see `tepui why {name}`."
-            ),
+            Uncertainty::ClaimPaused(name) => paused_claim_text(name),
             Uncertainty::Gang(work) => format!(
                 "A gang of {work} would lose a task. If its other tasks end too, their capacity \
                  becomes free, and their role may have less to give up."

@@ -22,7 +22,7 @@ pub struct Options {
 /// # Errors
 /// If a tool has said "Fits" wrongly, or a case cannot be run.
 pub fn simulated(options: &Options, setup: &Setup) -> Result<(), Error> {
-    const FIRST: u64 = 820_001;
+    const FIRST: u64 = 900_001;
     let last = FIRST + options.seeds.unwrap_or(10_400) - 1;
     let arguments = ["simulated", &FIRST.to_string(), &last.to_string()];
     let mut report = compare(&arguments, SIMULATED)?;

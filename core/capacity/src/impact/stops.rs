@@ -1,8 +1,9 @@
 //! Finds the apps that an outage leaves without an instance, and those that depend on them.
 
 use super::{Absent, Impact, Lasts, Stop};
+use crate::orders::Question;
 use crate::work::{Instance, Work, is_late, kills_from_scheduler};
-use crate::{Capacity, Cause, Error, Outage, Preempted, Uncertainty, Verdict};
+use crate::{Capacity, Cause, Error, Outage, Uncertainty, Verdict};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -10,7 +11,6 @@ use core::cmp::Reverse;
 use core::time::Duration;
 use tepui_core::ids::FrameworkId;
 use tepui_core::placement::may_preempt;
-use tepui_core::resources::Role;
 use tepui_services::{Change, PathId};
 
 impl Capacity<'_> {
@@ -117,23 +117,25 @@ impl Capacity<'_> {
         self.preemptible_apps().filter(is_endangered).collect()
     }
 
-    /// A domain that may stop answering if work in `roles` preempts these or other tasks. The
+    /// A domain that may stop answering if the work in `question` preempts `victims` tasks. The
     /// master's choice depends on timing, so an app with few instances is never safe.
     pub(crate) fn endangered_domain(
         &self,
-        roles: &BTreeSet<&Role>,
-        victims: &[Preempted],
+        question: &Question<'_>,
+        victims: usize,
     ) -> Option<Uncertainty> {
+        let roles = BTreeSet::from_iter(question.subjects.iter().map(|one| &one.work.role));
         let marked = &self.agents.export.operator.preemptible;
         let is_endangered = |app: &usize| {
             let work = &self.apps[*app];
-            work.instances.len() <= victims.len()
+            work.instances.len() <= victims
                 && roles
                     .iter()
                     .any(|role| may_preempt(marked, role, &work.role))
         };
         let apps = self.preemptible_apps().filter(is_endangered);
         let stops = self.with_dependents(apps.map(|app| (Lasts::Unknown, app)).collect());
+        self.agents.spend(stops.len() as u64);
         stops.into_iter().find_map(|stop| {
             let domain = stop.domains.into_iter().next()?;
             let app = stop.depends_on.unwrap_or(stop.app);

@@ -243,9 +243,16 @@ fn the_loss_of_a_host_may_end_a_gang_on_other_hosts() {
 
 #[test]
 fn an_app_that_has_kept_crashing_preempts_only_in_a_new_version() {
-    let mut cluster = Cluster::new(&[2]);
+    let mut cluster = Cluster::new(&[3]);
     cluster.start_on(&app("/web", 1, 1.0), &[0]);
     cluster.crash_in_a_loop();
+    // Until a task has run again, the crashes are the only evidence.
+    let verdict = predict(&cluster.export(), &scale("/web", 2));
+    assert!(
+        matches!(verdict, Verdict::CannotTell(Uncertainty::Failures(_))),
+        "{verdict:?}"
+    );
+    cluster.wait(core::time::Duration::from_secs(15));
     let mut export = cluster.export();
     assert_eq!(predict(&export, &scale("/web", 2)), Verdict::Fits);
     add_batch(&mut export, &[0, 0]);

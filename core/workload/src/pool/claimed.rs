@@ -216,8 +216,11 @@ impl Claimed {
 
     fn round(&mut self, agents: &[&Agent]) -> &Round {
         let total = self.census.total();
+        if self.round.take_if(|round| round.goal <= total).is_some() {
+            // Each round waits for even groups.
+            self.may_be_uneven = false;
+        }
         let is_relaxed = self.may_be_uneven && self.has_no_place();
-        self.round.take_if(|round| round.goal <= total);
         let round = self.round.get_or_insert_with(|| {
             let spread = self.census.spread(self.count, agents);
             Round {

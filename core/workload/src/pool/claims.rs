@@ -154,8 +154,14 @@ impl Claims {
         if core::mem::take(&mut self.has_changed) {
             let mut claims = Vec::new();
             for name in self.chosen() {
-                let claim = self.all.get_mut(&name).and_then(|one| one.claim(around));
-                claims.extend(claim.cloned());
+                let Some(claimed) = self.all.get_mut(&name) else {
+                    continue;
+                };
+                let had_waited = claimed.may_be_uneven;
+                claims.extend(claimed.claim(around).cloned());
+                if had_waited && !claimed.may_be_uneven {
+                    self.timers.set(name, now + GROUP_BY_TIMEOUT);
+                }
             }
             if claims != self.sent {
                 is_needed = true;

@@ -312,6 +312,9 @@ mod tests {
                 784_819,
                 "a loss that preempts the last instance for a domain",
             ),
+            (841_425, "apps that start when a search for volumes ends"),
+            (869_563, "reserved resources beside a guarantee"),
+            (889_756, "a waiting app that takes the quota of a lost host"),
         ];
         for (seed, cause) in seeds {
             results.add_simulated(seed, directory.path()).unwrap();

@@ -84,12 +84,21 @@ fn all_tools_name_what_depends_on_a_host() {
         "{risks}"
     );
     assert!(risks.contains("its only master is lost"), "{risks}");
+    let (_, text) = printed(&cluster, &["rehearse", "--lose=data", "--runs=1"]);
+    let text = Vec::from_iter(text.split_whitespace()).join(" ");
+    assert!(
+        text.contains("`tepui volumes restore /shop/db` starts it"),
+        "{text}"
+    );
     let metrics = cluster.operator().get(cluster.master(), "/metrics").text();
     assert!(metrics.contains("\ntepui_backup_age_seconds "), "{metrics}");
     let lose = format!("--lose={}", cluster.hosts[0].ip);
     let (code, text) = printed(&cluster, &["rehearse", &lose, "--runs=1", "--at-least=0"]);
     assert!(code == 1 && text.contains("no leader"), "{text}");
+    assert_another_team_sees_no_risk_of_the_shop(&cluster);
+}
 
+fn assert_another_team_sees_no_risk_of_the_shop(cluster: &SecureCluster) {
     let token = cluster.says(&[
         "principal",
         "add",
@@ -175,6 +184,34 @@ fn a_preview_says_that_an_app_leaves_the_cluster_network() {
     define(&cluster, &app);
     let preview = cluster.says(0, &["run", &file, "--dry-run"]);
     assert!(preview.contains("Leaves the cluster network"), "{preview}");
+}
+
+#[test]
+fn previews_and_rehearsals_name_the_jobs_that_a_change_harms() {
+    let cluster = Cluster::start(1, 1);
+    let _schedulers = (cluster.service(&[]), cluster.cron(&[]));
+    let export = json!({
+        "name": "export", "command": "sleep 600", "cpus": 1, "retries": 0, "schedule": "R1//PT1H",
+    });
+    let report = json!({ "name": "report", "command": "true", "cpus": 2, "parents": ["export"] });
+    define(&cluster, &export);
+    define(&cluster, &report);
+    shows(&cluster, 0, &["tasks"], "export");
+    let web = json!({ "id": "/web", "cmd": "sleep 600", "cpus": 6, "mem": 32 });
+    let file = cluster.path("web.json").display().to_string();
+    fs::write(&file, web.to_string()).unwrap();
+    let agent = cluster.agent_id();
+    let crowded = "no capacity for runs of report";
+    let fails = "current run of export fails";
+    shows(&cluster, 0, &["run", &file, "--dry-run"], crowded);
+    shows(&cluster, 0, &["rehearse", &file, "--runs=1"], crowded);
+    shows(&cluster, 0, &["drain", &agent, "--dry-run"], fails);
+    shows(
+        &cluster,
+        0,
+        &["rehearse", "--drain", &agent, "--runs=1"],
+        fails,
+    );
 }
 
 #[test]

@@ -37,13 +37,10 @@ pub fn uncertainty(cluster: &Cluster, change: &Change, seeds: &[u64]) -> Option<
         one.app().is_resident() && one.waits() && one.reliability.contains(&Reliability::Fails)
     };
     let has_load = !cluster.export.waiting.is_zero() || cluster.apps.values().any(reserves_later);
-    // Waiting apps compete for what the change frees, and the runs do not know for how long each
-    // has waited.
-    let orders = &change.orders;
-    let mut changed = orders.after.keys();
-    let may_free = !orders.removed.is_empty() || changed.any(|id| cluster.apps.contains_key(id));
+    // Waiting apps compete for the capacity or the quota that the change frees, and the runs do not
+    // know for how long each has waited.
     let mut others = cluster.apps.iter();
-    let races = may_free && others.any(|(id, one)| one.waits() && !orders.after.contains_key(id));
+    let races = others.any(|(id, one)| one.waits() && !change.orders.after.contains_key(id));
     let mut apps = cluster.apps.values();
     let retries = apps.any(|one| one.reliability.contains(&Reliability::Fails));
     let holder = app_with_hold(cluster, change);

@@ -6,7 +6,7 @@ use crate::ids::AgentId;
 use crate::master::arena::{AgentIndex, FrameworkIndex};
 use crate::model::Limits;
 use crate::placement::{
-    Site, amounts_of, capped, may_preempt, parts_in, set_limit, shortfall, slack,
+    Site, amounts_of, capped, may_preempt, parts_in, reduced, set_limit, shortfall, slack,
 };
 use crate::resources::{Quantities, Resources, Role, Value};
 use crate::time::Time;
@@ -158,13 +158,50 @@ impl Survey {
             let most = (all.milli(name) - milli).max(own.milli(name));
             set_limit(&mut self.free_max, name, most);
         }
+        // Holds without victims cannot grow beyond this limit together, so their parts must not
+        // count on more. A hold that began as a vacancy has not been checked yet.
+        let mut left = reduced(&self.free_max, &own);
         for (agent, site) in self.agents.iter().zip(&mut self.sites) {
-            // A hold without victims cannot grow beyond this limit, so its parts must not count on
-            // more. A hold that began as a vacancy has not been checked yet.
             let held = leading.claims.hold(self.key, *agent);
-            if held.is_some_and(|held| held.is_firm && !held.has_victims) {
-                site.available = capped(&site.available, &self.free_max);
+            let Some(held) = held.filter(|held| held.is_firm && !held.has_victims) else {
+                continue;
+            };
+            let more = site.available.saturating_sub(&held.amounts());
+            let beyond = more.saturating_sub(&capped(&more, &left));
+            site.available.sub(&beyond);
+            left = reduced(&left, &held.missing());
+        }
+        self.confine_reservations(leading);
+    }
+
+    /// `free_max` includes the free reserved resources of the claim's role, which no guarantee can
+    /// use. Each site may count only on its own part of them.
+    fn confine_reservations(&mut self, leading: &Leading) {
+        let standing = &leading.claims[self.key];
+        let allocator = leading.allocation.allocator();
+        let mut reserved = BTreeMap::new();
+        let mut all = Quantities::ZERO;
+        for (agent, _) in leading.agents.iter() {
+            let mut amounts = Quantities::ZERO;
+            for resources in leading.unused_on(agent) {
+                let items = resources.filter(|item| !item.kind.reservations.is_empty());
+                standing.add_usable(&mut amounts, &items);
             }
+            if !amounts.is_zero() && allocator.is_agent_active(agent) {
+                all.add(&amounts);
+                reserved.insert(agent, amounts);
+            }
+        }
+        if reserved.is_empty() {
+            return;
+        }
+        for (agent, site) in self.agents.iter().zip(&mut self.sites) {
+            let held = leading.claims.hold(self.key, *agent);
+            if held.is_some_and(|held| held.is_firm && (held.has_victims || held.is_complete())) {
+                continue;
+            }
+            let elsewhere = all.saturating_sub(reserved.get(agent).unwrap_or(&Quantities::ZERO));
+            site.available = capped(&site.available, &reduced(&self.free_max, &elsewhere));
         }
     }
 

@@ -172,7 +172,7 @@ fn groups_are_claimed_in_rounds_and_become_uneven_only_after_the_timeout() {
         let not_r1 = rack(Test::Differs("r1".into()));
         let claim = claim_of(&mut pool, &needs(2, &[]), 5, &census).unwrap();
         assert!(claim.count == 2 && claim.agents[0].contains(&not_r1));
-        // Both groups are equal now, but a task may already be stopping for the round's second part.
+        // Both groups are equal now, but a task may be stopping for the round's second part.
         census.add(&Agent::of(&offer("b", "cpus:1", "rack:r2")));
         pool.claim(terms("app", 0), &needs(2, &[]), 4, &census);
         let claim = sent(&mut pool, 300).unwrap().remove(0);
@@ -181,6 +181,37 @@ fn groups_are_claimed_in_rounds_and_become_uneven_only_after_the_timeout() {
         assert_eq!(sent(&mut pool, 3_249), None);
         assert!(!sent(&mut pool, 3_250).unwrap()[0].agents[0].contains(&not_r1));
     }
+}
+
+#[test]
+fn each_round_waits_for_even_groups() {
+    let mut pool = claiming_pool();
+    let mut census = with_instance_on_a("rack:GROUP_BY");
+    let has_rule = |claims: Vec<Claim>| {
+        let rules = claims[0].agents.concat();
+        rules.iter().any(|it| matches!(it.test, Test::Differs(_)))
+    };
+    claim_of(&mut pool, &needs(2, &[]), 5, &census).unwrap();
+    pool.on_claims(&[status("app", ClaimState::Holding, "")]);
+    assert!(!has_rule(sent(&mut pool, 3_250).unwrap()));
+    for _ in 0..2 {
+        census.add(&Agent::of(&offer("b", "cpus:1", "rack:r2")));
+    }
+    pool.claim(terms("app", 0), &needs(2, &[]), 3, &census);
+    assert!(has_rule(sent(&mut pool, 4_000).unwrap()));
+    assert!(!has_rule(sent(&mut pool, 7_000).unwrap()));
+}
+
+#[test]
+fn waiting_work_is_told_that_a_guarantee_keeps_the_capacity() {
+    let mut pool = claiming_pool();
+    claim_of(&mut pool, &needs(4, &[]), 1, &Census::default()).unwrap();
+    pool.on_claims(&[ClaimStatus {
+        waits_for_guarantees: true,
+        ..status("app", ClaimState::Waiting, "")
+    }]);
+    let why = pool.explain_claim("app").unwrap();
+    assert!(why.contains("the guarantee of another role"), "{why}");
 }
 
 #[test]

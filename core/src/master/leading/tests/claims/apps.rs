@@ -226,7 +226,8 @@ fn a_complete_hold_gets_the_ports_beside_a_hold_of_another_role() {
         for _ in expected {
             let offers = cluster.offers(&cluster.web);
             for offer in &offers {
-                if offer.resources.iter().any(|item| item.name() == "ports") {
+                // These agents have no ports. Free disk space is added in the same way.
+                if offer.resources.iter().any(|item| item.name() == "disk") {
                     with_ports.push(offer.role.to_string());
                 }
             }
@@ -237,4 +238,43 @@ fn a_complete_hold_gets_the_ports_beside_a_hold_of_another_role() {
         }
         assert_eq!(with_ports, expected, "{amounts}");
     }
+}
+
+#[test]
+fn no_firm_hold_waits_for_capacity_that_a_guarantee_keeps() {
+    let mut cluster = Cluster::new(&config(Some(300)), &[&[1, 2], &[1, 2]]);
+    let apps = cluster.batch.clone();
+    run_apps(&mut cluster, BATCH, &apps, "batch");
+    cluster.claim(WEB, &[claim("submission 1", "cpus:4")]);
+    let request = update(&[quota("db", "cpus:4", "")], false);
+    assert_eq!(cluster.harness.operator(request), DONE);
+    let mut replaces = ended(&cluster, "a0");
+    replaces.push(EndedTask {
+        agent_id: cluster.agents[1].clone(),
+        task_id: TaskId::new("b0").unwrap(),
+    });
+    let larger = Claim {
+        count: 2,
+        replaces,
+        ..of_batch("/shop", "cpus:2")
+    };
+    cluster.end("a0", TaskState::Killed);
+    cluster.harness.call(
+        BATCH,
+        Call::Claims(Vec::from([Claim {
+            is_dormant: true,
+            ..larger.clone()
+        }])),
+    );
+    cluster.end("b0", TaskState::Killed);
+    cluster.claim(BATCH, &[larger]);
+    let views = cluster.harness.leading.claims(cluster.harness.at());
+    let view = views
+        .iter()
+        .find(|view| view.claim.name == "/shop")
+        .unwrap();
+    let holds = view.status.holds.iter();
+    let firm = holds.filter(|hold| !view.gathering.contains(&hold.agent_id));
+    let stalled = Vec::from_iter(firm.filter(|hold| !hold.is_complete));
+    assert!(stalled.is_empty(), "{stalled:?}");
 }
