@@ -38,7 +38,9 @@ def serve(client):
     if " /burn " in request:
         burns = True
         while burns:
-            sum(range(100000))
+            end = time.thread_time() + 0.003
+            while time.thread_time() < end:
+                pass
             time.sleep(0.01)
 port = int(os.environ["PORT"])
 listener = _socket.socket()
