@@ -136,7 +136,7 @@ impl Capacity<'_> {
         if !only.has_kills() || only.keeps_reservations() {
             return false;
         }
-        // Apps that wait for a search make no claims. Without claims, the master may keep nothing.
+        // During a search for volumes, apps make no claims, so the master may keep no vacancy.
         let is_searching = self.schedulers.values().any(Services::is_searching);
         if !is_searching && only.gets_back_its_own(&self.agents) {
             return false;

@@ -51,9 +51,9 @@ pub fn uncertainty(cluster: &Cluster, change: &Change, seeds: &[u64]) -> Option<
         let role = cluster.role_of(one.app());
         role.is_some_and(|role| cluster.export.operator.is_preemptible(role))
     });
-    // In the runs, an app stays healthy without its dependencies.
-    let restarts = !change.losses.is_empty();
-    let has_rival = has_load || races || retries || restarts || arrives || has_victims;
+    // A loss can stop an app's dependency. The app may then restart, but stays healthy in the runs.
+    let may_restart = !change.losses.is_empty();
+    let has_rival = has_load || races || retries || may_restart || arrives || has_victims;
     if searched.is_none() && hit.is_none() && holder.is_none() && !has_rival {
         return None;
     }
