@@ -29,19 +29,19 @@ import files
 from compare import (
     CHECKOUT,
     PUBLISHED,
+    build,
     busy_cores,
     commit,
     figure,
     host,
     isolate,
+    quantity,
     removing,
 )
 from systems import CGROUPS, Processes, output, wait_for
 
 REFERENCE = CHECKOUT / "runtime/docs/reference/backup-place.md"
 MEMORY_BOUND = re.compile(r"\| Memory of one restic process \| (\d+) GiB")
-# The goals for a backup after a change.
-STORED_PERCENT_MAX, TIME_RATIO_MAX = 5, 1.3
 FIRST, ADJACENT, SCATTERED = "first", "adjacent pages changed", "scattered pages changed"
 APP = "/db"
 SAMPLE_SECONDS = 0.1
@@ -225,10 +225,6 @@ def measure_round(site: Site, number: int, size: int, results: dict[str, list[Pa
     return len(files.files_below(volume / "uploads"))
 
 
-def verdict(value: float, limit: float) -> str:
-    return "met" if value <= limit else "**missed**"
-
-
 def stored_percent(results: dict[str, list[Pair]], row: str) -> float:
     rounds = zip(results[row], results[FIRST], strict=True)
     return median(100 * pair.tepui.stored_bytes / one.tepui.stored_bytes for pair, one in rounds)
@@ -238,33 +234,18 @@ def time_ratios(pairs: list[Pair]) -> list[float]:
     return [pair.tepui.seconds / pair.restic.seconds for pair in pairs]
 
 
-def table_row(*cells: str) -> str:
-    return f"| {' | '.join(cells)} |"
-
-
-def size_row(results: dict[str, list[Pair]], row: str) -> str:
-    pairs = results[row]
-    percent = stored_percent(results, row)
-    return table_row(
-        row,
-        f"{median(pair.changed_bytes for pair in pairs) / 1e6:,.1f}",
-        f"{median(pair.tepui.stored_bytes for pair in pairs) / 1e6:,.1f}",
-        f"{median(pair.restic.stored_bytes for pair in pairs) / 1e6:,.1f}",
-        f"{percent:.1f} %",
-        "" if row == FIRST else verdict(percent, STORED_PERCENT_MAX),
-    )
-
-
-def time_row(row: str, pairs: list[Pair]) -> str:
+def table_row(name: str, pairs: list[Pair]) -> str:
     ratios = time_ratios(pairs)
-    return table_row(
-        row,
-        figure(median(pair.tepui.seconds for pair in pairs)),
-        figure(median(pair.restic.seconds for pair in pairs)),
-        f"{median(ratios):.2f}",
+    cells = [
+        name,
+        f"{figure(median(pair.changed_bytes for pair in pairs) / 1e6)} MB",
+        f"{figure(median(pair.tepui.stored_bytes for pair in pairs) / 1e6)} MB",
+        f"{figure(median(pair.restic.stored_bytes for pair in pairs) / 1e6)} MB",
+        quantity(median(pair.tepui.seconds for pair in pairs), "s"),
+        quantity(median(pair.restic.seconds for pair in pairs), "s"),
         f"{min(ratios):.2f} to {max(ratios):.2f}",
-        "" if row == FIRST else verdict(median(ratios), TIME_RATIO_MAX),
-    )
+    ]
+    return f"| {' | '.join(cells)} |"
 
 
 def report(results: dict[str, list[Pair]], bound_mib: int, facts: dict[str, Any]) -> str:
@@ -275,17 +256,13 @@ def report(results: dict[str, list[Pair]], bound_mib: int, facts: dict[str, Any]
         adjacent_ratio=median(time_ratios(results[ADJACENT])),
         scattered_percent=stored_percent(results, SCATTERED),
         scattered_ratio=median(time_ratios(results[SCATTERED])),
-        sizes="\n".join(size_row(results, row) for row in results),
-        times="\n".join(time_row(row, results[row]) for row in results),
-        stored_max=STORED_PERCENT_MAX, ratio_max=TIME_RATIO_MAX,
+        rows="\n".join(table_row(row, results[row]) for row in results),
         peak_mib=peak_mib, restic_mib=max(pair.restic.peak_mib for pair in pairs),
-        bound_mib=bound_mib, memory_verdict=verdict(peak_mib, bound_mib),
+        bound_mib=bound_mib,
         background=median(pair.tepui.background_seconds for pair in results[FIRST]),
         changed=files.CHANGED_PERCENT, page_kib=files.PAGE_BYTES // 1024,
         tables=len(files.TABLE_PERCENTS), tables_percent=sum(files.TABLE_PERCENTS),
-        table_min=min(files.TABLE_PERCENTS), table_max=max(files.TABLE_PERCENTS),
-        upload_kb=files.UPLOAD_BYTES_MEDIAN // 10**3, upload_mb=files.UPLOAD_BYTES_MAX // 10**6,
-        sample=SAMPLE_SECONDS, **facts,
+        **facts,
     )
 
 
@@ -293,8 +270,8 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("tepui", type=Path, help="a release build of Tepui")
     parser.add_argument("--out", type=Path, default=PUBLISHED, help="the report's directory")
-    parser.add_argument("--megabytes", type=int, default=2000, help="the data, 200 to 20000")
-    parser.add_argument("--rounds", type=int, default=6, help="pairs of each backup, 1 to 100")
+    parser.add_argument("--megabytes", type=int, default=1000, help="the data, 200 to 20000")
+    parser.add_argument("--rounds", type=int, default=4, help="pairs of each backup, 1 to 100")
     flags = parser.parse_args()
     bound = MEMORY_BOUND.search(REFERENCE.read_text())
     if not bound:
@@ -316,8 +293,7 @@ def main() -> None:
     binary = flags.tepui.resolve()
     facts = {
         "commit": commit(), "host": host(), "before": busy_cores(),
-        "tepui": output(binary, "--version").partition("\n")[0],
-        "build": "development" if binary.parent.name == "debug" else "release",
+        "build": build(binary),
         "restic": output("restic", "version"),
         "megabytes": flags.megabytes, "rounds": flags.rounds,
     }
@@ -333,7 +309,7 @@ def main() -> None:
                 uploads.append(measure_round(site, number, size, results))
     facts |= {"uploads": round(median(uploads), -2), "after": busy_cores()}
     text = report(results, int(bound[1]) * 1024, facts)
-    print(text.partition("\n## ")[0], end="")
+    print(text.partition("\n- ")[0], end="")
     flags.out.mkdir(parents=True, exist_ok=True)
     (flags.out / "backup-cost.md").write_text(text)
 

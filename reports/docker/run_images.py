@@ -20,7 +20,17 @@ from statistics import median
 # The code that starts and removes daemons is that of the report on Nomad.
 sys.path.append(str(Path(__file__).resolve().parents[1] / "nomad"))
 
-from compare import PUBLISHED, busy_cores, commit, figure, host, isolate, removing
+from compare import (
+    PUBLISHED,
+    build,
+    busy_cores,
+    commit,
+    host,
+    isolate,
+    quantity,
+    removing,
+    spread,
+)
 from systems import Processes, Samples, output, request, wait_for
 
 REGISTRY_PORT = 5000
@@ -30,12 +40,13 @@ LAYERS = ["/usr/include", "/usr/lib/gcc", "/usr/lib/python3", "/usr/share/perl"]
 LINE_BYTES = 75
 CACHED_RUNS = 5
 PROGRAMS = ["dockerd", "docker", "docker-registry", "umoci", "skopeo", "busybox"]
-# Each row's image, command, runs in a round, and goal for the ratio. The order matters.
+FIRST, CACHED = "first pull and run", "a cached image"
+# Each row's image, command, and runs in a round. The order matters.
 ROWS = {
-    "first pull and run": (OLD, "true", 1, 3),
-    "the same image with one new small layer": (NEW, "true", 1, 4),
-    "a cached image": (NEW, "true", CACHED_RUNS, 4),
-    "a million lines of output": (NEW, f"yes {'x' * (LINE_BYTES - 1)} | head -n 1000000", 1, 2),
+    FIRST: (OLD, "true", 1),
+    "the same image with one new small layer": (NEW, "true", 1),
+    CACHED: (NEW, "true", CACHED_RUNS),
+    "a million lines of output": (NEW, f"yes {'x' * (LINE_BYTES - 1)} | head -n 1000000", 1),
 }
 
 
@@ -66,7 +77,7 @@ class Runtime(Processes, ABC):
         return ended.returncode == 0
 
     def measure(self, samples: Samples) -> None:
-        for name, (image, command, runs, _) in ROWS.items():
+        for name, (image, command, runs) in ROWS.items():
             for _ in range(runs):
                 os.sync()
                 begin = time.monotonic()
@@ -133,13 +144,13 @@ def push_images(registry: Processes, busybox: Path) -> int:
     return sum(blob.stat().st_size for blob in layout.glob("blobs/*/*")) // 10**6
 
 
-def row(name: str, tepui: list[float], docker: list[float]) -> str:
-    def times(samples: list[float]) -> str:
-        low, high = figure(min(samples), 2), figure(max(samples), 2)
-        return f"{figure(median(samples), 2)} | {low} to {high}"
+def typical(samples: list[float]) -> str:
+    return quantity(median(samples), "s")
 
-    ratio = figure(median(docker) / median(tepui), 2)
-    return f"| {name} | {times(tepui)} | {times(docker)} | {ratio} | {ROWS[name][3]} |"
+
+def row(name: str, tepui: list[float], docker: list[float]) -> str:
+    cells = [name, typical(tepui), spread(tepui, "s"), typical(docker), spread(docker, "s")]
+    return f"| {' | '.join(cells)} |"
 
 
 def main() -> None:
@@ -180,12 +191,15 @@ def main() -> None:
                     runtime.measure(results[kind])
     rows = "\n".join(row(name, results[Tepui][name], results[Docker][name]) for name in ROWS)
     print(rows)
-    versions = [output(program, "--version") for program in [binaries[Tepui], found["dockerd"]]]
     flags.out.mkdir(parents=True, exist_ok=True)
     template = Path(__file__).with_name("template.md").read_text()
     (flags.out / "docker.md").write_text(template.format(
         rows=rows, rounds=flags.rounds, cached_runs=CACHED_RUNS, megabytes=megabytes,
-        line_bytes=LINE_BYTES, versions=", ".join(f"`{version}`" for version in versions),
+        line_bytes=LINE_BYTES, build=build(flags.tepui),
+        docker=output(found["dockerd"], "--version"),
+        tepui_first=typical(results[Tepui][FIRST]), docker_first=typical(results[Docker][FIRST]),
+        tepui_cached=typical(results[Tepui][CACHED]),
+        docker_cached=typical(results[Docker][CACHED]),
         after=busy_cores(), **facts,
     ))
 

@@ -30,8 +30,12 @@ describe_commit() {
   echo "$commit"
 }
 
-# profile_of BINARY
+# profile_of BINARY: `tepui-reports all --profile` overrides the result by TEPUI_PROFILE.
 profile_of() {
+  if [ -n "${TEPUI_PROFILE:-}" ]; then
+    echo "$TEPUI_PROFILE"
+    return
+  fi
   case $1 in
     */release/tepui) echo release ;;
     */debug/tepui) echo dev ;;
@@ -46,6 +50,24 @@ add_table_row() {
   facts[$table]+="${facts[$table]:+$'\n'}|$(printf ' %s |' "$@")"
 }
 
+# keep_largest FACT NUMBER
+keep_largest() {
+  facts[$1]=$(printf '%s\n' "${facts[$1]:-0}" "$2" | LC_ALL=C sort -n | tail -n 1)
+}
+
+# move_data DIRECTORY: copies its input, but moves the rows after `<!-- data: FILE -->` into that
+# file, as CSV.
+move_data() {
+  DIRECTORY=$1 awk '
+    $1 == "<!--" && $2 == "data:" { file = ENVIRON["DIRECTORY"] "/" $3; next }
+    file == "" { print; next }
+    $0 == "" { file = ""; next }
+    {
+      gsub(/`/, ""); gsub(/"/, "\"\""); gsub(/^\| | \|$/, "\""); gsub(/ \| /, "\",\"")
+      print >file
+    }'
+}
+
 # write_report TEMPLATE FILE
 write_report() {
   local text key
@@ -54,5 +76,6 @@ write_report() {
     text=${text//"{$key}"/"${facts[$key]}"}
   done
   [[ ! $text =~ \{[a-z_]+\} ]] || fail "the report has no value for ${BASH_REMATCH[0]}"
+  text=$(move_data "$(dirname "$2")" <<<"$text")
   echo "$text" >"$2"
 }

@@ -1,11 +1,12 @@
 #!/usr/bin/env -S python3 -B
-"""Runs the same work on Tepui and on Nomad, and writes the report and the README's headline.
+"""Runs the same work on Tepui and on Nomad, and writes the report.
 
 Needs root, cgroup v1 with `cpuacct`, `unshare` and `ip`. All processes run in a new network
 namespace that has only loopback.
 """
 
 import argparse
+import csv
 import ctypes
 import os
 import re
@@ -21,25 +22,36 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
-from systems import CGROUPS, TASK_MIB, Nomad, Processes, Samples, System, Tepui, output
+from systems import (
+    CGROUPS,
+    TASK_MIB,
+    Nomad,
+    Processes,
+    Samples,
+    System,
+    Tepui,
+    TepuiInit,
+    output,
+)
 
 CHECKOUT = Path(__file__).resolve().parents[2]
 PUBLISHED = CHECKOUT / "reports/published"
-HEADLINE = re.compile(r"(?<=<!-- nomad -->\n).*?(?=<!-- /nomad -->)", re.DOTALL)
 SIGNALS = {signal.SIGINT, signal.SIGTERM, signal.SIGHUP}
 SINGLE_STARTS, WRITES, SHORT_TIMEOUT = 3, 200, 5
 CLONE_NEWNET = 0x4000_0000
+# Each row's title, and the unit of its samples.
 ROWS = {
-    "one": "start one task, ms",
-    "many": "start {tasks} tasks, ms",
-    "cpu": "CPU for each of these, ms",
-    "write": "one acknowledged write, ms",
-    "leader": "the leader is killed: until a new task runs, ms",
-    "short": f"a host is lost, timeouts of {SHORT_TIMEOUT} s: until its tasks run elsewhere, s",
-    "default": "a host is lost, default timeouts: until its tasks run elsewhere, s",
-    "servers": "memory of three idle servers, MiB",
-    "agent": "memory of an idle agent, MiB",
-    "task": "more memory on the agent for each idle task, MiB",
+    "one": ("start one task", "ms"),
+    "many": ("start {tasks} tasks", "ms"),
+    "cpu": ("CPU time for each of these", "ms"),
+    "write": ("one acknowledged write", "ms"),
+    "leader": ("the leader is killed", "ms"),
+    "init": ("a lost host, `tepui init` beside Nomad's defaults", "s"),
+    "default": ("a lost host, default flags", "s"),
+    "short": (f"a lost host, both with timeouts of {SHORT_TIMEOUT} s", "s"),
+    "servers": ("memory of three idle servers", "MiB"),
+    "agent": ("memory of an idle agent", "MiB"),
+    "task": ("more memory on the agent for each task", "MiB"),
 }
 
 
@@ -88,30 +100,33 @@ def measure_round(system: System, tasks: int, samples: Samples) -> None:
     samples["cpu"].append((system.cpu_ms() - cpu) / tasks)
     samples["task"].append((system.memory_mib("agents") - agent) / tasks)
     samples["write"].append(system.store_jobs([f"job{n}" for n in range(WRITES)]) / WRITES * 1e3)
-    samples["short"].append(system.lose_host()())
+    samples["short"].append(system.lose_host())
     # The replacements' updates would otherwise compete with the election.
     time.sleep(1)
     samples["leader"].append(system.lose_leader() * 1e3)
 
 
-def measure(binaries: dict[type[System], Path], tasks: int, deadline: float) -> list[Samples]:
+def measure(
+    binaries: dict[type[System], Path], facts: dict[str, Any]
+) -> dict[type[System], Samples]:
+    """Adds the interval of pings that `tepui init` has written to `facts`."""
     results: dict[type[System], Samples] = {kind: defaultdict(list) for kind in binaries}
-    # Tepui's default timeout is long, and its cluster is idle meanwhile. Nomad's turn fits in.
-    with cluster(Tepui, binaries[Tepui], None) as tepui:
-        tepui.launch("many", tasks + SINGLE_STARTS)
-        replaced = tepui.lose_host()
-        with cluster(Nomad, binaries[Nomad], None) as nomad:
-            nomad.launch("many", tasks + SINGLE_STARTS)
-            results[Nomad]["default"].append(nomad.lose_host()())
-        results[Tepui]["default"].append(replaced())
-    longest = 0.0
-    while not longest or time.monotonic() + longest * 1.2 < deadline:
-        begin = time.monotonic()
+    lost = facts["tasks"] + SINGLE_STARTS
+    with cluster(TepuiInit, binaries[Tepui], None) as system:
+        assert isinstance(system, TepuiInit)
+        facts["ping"] = system.ping_timeout()
+        system.launch("many", lost)
+        results[Tepui]["init"].append(system.lose_host())
+    for kind, binary in binaries.items():
+        with cluster(kind, binary, None) as system:
+            system.launch("many", lost)
+            results[kind]["default"].append(system.lose_host())
+    results[Nomad]["init"] = results[Nomad]["default"]
+    for _ in range(facts["rounds"]):
         for kind, binary in binaries.items():
             with cluster(kind, binary, SHORT_TIMEOUT) as system:
-                measure_round(system, tasks, results[kind])
-        longest = max(longest, time.monotonic() - begin)
-    return [results[Tepui], results[Nomad]]
+                measure_round(system, facts["tasks"], results[kind])
+    return results
 
 
 def busy_cores() -> float:
@@ -127,43 +142,60 @@ def busy_cores() -> float:
 def host() -> str:
     models = re.findall(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
     gib = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") >> 30
-    option = "with" if "favordynmods" in Path("/proc/mounts").read_text() else "without"
     return (
         f"{models[0] if models else 'unknown processor'}, {os.cpu_count()} cores, {gib} GiB, "
-        f"Linux {os.uname().release}, cgroups {option} `favordynmods`"
+        f"Linux {os.uname().release}"
+    )
+
+
+def build(binary: Path) -> str:
+    """Describes a `tepui`, and the option of the host that affects the cost of its cgroups."""
+    binary = binary.resolve()
+    profile = {"release": "release", "debug": "dev"}.get(binary.parent.name, "unknown")
+    version = output(binary, "--version").partition("\n")[0]
+    option = "with" if "favordynmods" in Path("/proc/mounts").read_text() else "without"
+    return (
+        f"{os.environ.get('TEPUI_PROFILE', profile)}, of the binary `{version}`, "
+        f"on cgroups {option} `favordynmods`"
     )
 
 
 def figure(value: float, digits: int = 3) -> str:
-    return f"{float(f'{value:.{digits}g}'):g}"
+    return f"{float(f'{value:.{digits}g}'):,g}"
 
 
-def write_report(out: Path, tepui: Samples, nomad: Samples, facts: dict[str, Any]) -> None:
-    def cells(values: list[float]) -> str:
-        spread = f"{figure(min(values))} to {figure(max(values))}" if values[1:] else "one run"
-        return f"{figure(median(values))} | {spread}"
+def quantity(value: float, unit: str) -> str:
+    """A figure with its unit. Durations are converted to the unit that suits their length."""
+    if unit == "ms" and value >= 1000:
+        return f"{figure(value / 1000)} s"
+    if unit == "s" and value < 1:
+        return f"{figure(value * 1000)} ms"
+    return f"{figure(value)} {unit}"
 
-    ratios = {key: figure(median(nomad[key]) / median(tepui[key]), 2) for key in ROWS}
-    rows = [
-        f"| {title.format(**facts)} | {cells(tepui[key])} | {cells(nomad[key])} | {ratios[key]} |"
-        for key, title in ROWS.items()
-    ]
+
+def spread(samples: list[float], unit: str) -> str:
+    if len(samples) == 1:
+        return "one run"
+    return f"{quantity(min(samples), unit)} to {quantity(max(samples), unit)}"
+
+
+def write_report(out: Path, results: dict[type[System], Samples], facts: dict[str, Any]) -> None:
+    rows, medians = [], {}
+    samples: list[list[object]] = [["measure", "system", "value", "unit"]]
+    for key, (title, unit) in ROWS.items():
+        title = title.format(**facts)
+        for kind, measured in results.items():
+            medians[f"{kind.__name__.lower()}_{key}"] = quantity(median(measured[key]), unit)
+            samples += [[title, kind.__name__, f"{value:.4g}", unit] for value in measured[key]]
+        rows.append(f"| {title} | {medians[f'tepui_{key}']} | {medians[f'nomad_{key}']} |")
+    print(*rows, sep="\n")
     out.mkdir(parents=True, exist_ok=True)
+    with (out / "nomad.csv").open("w", newline="") as file:
+        csv.writer(file, lineterminator="\n").writerows(samples)
     (out / "nomad.md").write_text(Path(__file__).with_name("template.md").read_text().format(
-        rows="\n".join(rows), rounds=len(tepui["many"]), singles=SINGLE_STARTS, writes=WRITES,
-        lost=facts["tasks"] + SINGLE_STARTS, mib=TASK_MIB, timeout=SHORT_TIMEOUT, **facts,
+        rows="\n".join(rows), writes=WRITES, lost=facts["tasks"] + SINGLE_STARTS, mib=TASK_MIB,
+        **medians, **facts,
     ))
-    headline = (
-        f"[On the same host](reports/published/nomad.md), Nomad needs {ratios['cpu']} times Tepui's"
-        f" CPU to start an isolated task,\n{ratios['write']} times as long for a write, and"
-        f" {ratios['agent']} times the memory for an idle agent. With default timeouts,\nthe tasks"
-        f" of a lost host run again after {nomad['default'][0]:.0f} s on Nomad, and after"
-        f" {tepui['default'][0]:.0f} s on Tepui.\n"
-    )
-    print(*rows, headline, sep="\n", end="")
-    if out.resolve() == PUBLISHED:
-        readme = CHECKOUT / "README.md"
-        readme.write_text(HEADLINE.sub(headline, readme.read_text()))
 
 
 def isolate(parser: argparse.ArgumentParser) -> None:
@@ -184,27 +216,26 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("tepui", type=Path, help="a release build of Tepui")
     parser.add_argument("nomad", type=Path, help="Nomad's binary")
-    parser.add_argument("--out", type=Path, default=PUBLISHED, help="write only the report, here")
+    parser.add_argument("--out", type=Path, default=PUBLISHED, help="the report's directory")
     parser.add_argument("--tasks", type=int, default=20, help="tasks that start at once, 1 to 100")
-    parser.add_argument("--seconds", type=int, default=235, help="add rounds while they fit in it")
+    parser.add_argument("--rounds", type=int, default=3, help="runs of each system, 1 to 100")
     flags = parser.parse_args()
-    deadline = time.monotonic() + flags.seconds
     for holds, problem in [
         (1 <= flags.tasks <= 100, "--tasks must be from 1 to 100"),
+        (1 <= flags.rounds <= 100, "--rounds must be from 1 to 100"),
         (flags.tepui.is_file() and flags.nomad.is_file(), "both binaries must be files"),
         (os.geteuid() == 0, "isolated tasks need root"),
         ((CGROUPS / "cpuacct").exists(), "CPU time is read from cgroup v1, which is not mounted"),
         (not any(CGROUPS.glob("*/nomad")), f"{CGROUPS}/*/nomad exists: is another Nomad running?"),
-        (HEADLINE.search((CHECKOUT / "README.md").read_text()), "README.md lacks <!-- nomad -->"),
     ]:
         if not holds:
             parser.error(problem)
     isolate(parser)
     facts = {
         "commit": commit(),
-        "tepui": output(flags.tepui.resolve(), "--version").partition("\n")[0],
+        "build": build(flags.tepui),
         "nomad": output(flags.nomad.resolve(), "version").partition("\n")[0],
-        "tasks": flags.tasks, "host": host(), "before": busy_cores(),
+        "tasks": flags.tasks, "rounds": flags.rounds, "host": host(), "before": busy_cores(),
     }
     # /var/tmp is on a disk. In memory, writes would cost neither system an fsync.
     with tempfile.TemporaryDirectory(prefix="versus-", dir="/var/tmp") as top:
@@ -215,8 +246,8 @@ def main() -> None:
             Nomad: Path(shutil.copy(flags.nomad, f"{top}/nomad")),
         }
         output("sync", *binaries.values())
-        tepui, nomad = measure(binaries, flags.tasks, deadline)
-    write_report(flags.out, tepui, nomad, facts | {"after": busy_cores()})
+        results = measure(binaries, facts)
+    write_report(flags.out, results, facts | {"after": busy_cores()})
 
 
 if __name__ == "__main__":

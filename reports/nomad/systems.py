@@ -182,20 +182,23 @@ class System(Processes, ABC):
         wait_for(f"the state of {name}", lambda: self.running(name) == count)
         return end - begin
 
-    def lose_host(self) -> Callable[[], float]:
-        """Stops agent 0. The result waits for the replacements, and returns the seconds."""
+    def freeze_first_agent(self) -> None:
+        # Unlike a killed process, a lost host does not close its connections.
+        self.processes["agent0"].send_signal(signal.SIGSTOP)
+
+    def lose_host(self) -> float:
+        """Stops agent 0, and returns the seconds until its tasks run on agent 1."""
         self.start_agent(1)
         counts = {name: len(times) for name, times in self.starts.items()}
         self.starts.clear()
         begin = time.time()
-        # Unlike a killed process, a lost host does not close its connections.
-        self.processes["agent0"].send_signal(signal.SIGSTOP)
+        self.freeze_first_agent()
 
         def replaced() -> float | None:
             ends = [self.started(name, count) for name, count in counts.items()]
             return max(filter(None, ends)) if all(ends) else None
 
-        return lambda: wait_for("the replacements", replaced) - begin
+        return wait_for("the replacements", replaced) - begin
 
     def lose_leader(self) -> float:
         leaders = self.leaders()
@@ -261,9 +264,12 @@ class Tepui(System):
                 raise HTTPException(f"no {kind} leads")
         return found
 
-    def submit(self, name: str, count: int, server: int) -> None:
+    def app(self, name: str, count: int) -> dict[str, Any]:
         app = {"id": name, "args": self.program(name), "instances": count, "portDefinitions": []}
-        request(8080 + server, "/v2/apps", app | {"cpus": 0.1, "mem": TASK_MIB})
+        return app | {"cpus": 0.1, "mem": TASK_MIB}
+
+    def submit(self, name: str, count: int, server: int) -> None:
+        request(8080 + server, "/v2/apps", self.app(name, count))
 
     def running(self, name: str) -> int:
         return request(8080, f"/v2/apps/{name}")["app"]["tasksRunning"]
@@ -273,6 +279,64 @@ class Tepui(System):
         bodies = [job | {"name": name} for name in names]
         port = 4400 + self.leaders()["cron"]
         return timed_writes(port, "/scheduler/iso8601", bodies, "/scheduler/jobs")
+
+
+class TepuiInit(Tepui):
+    """A secure cluster from `tepui init` and `tepui join`, with one master. It can only launch
+    tasks and lose a host."""
+
+    def client(self, *arguments: str) -> str:
+        variables = {"PATH": os.environ["PATH"], "HOME": str(self.directory)}
+        command = [str(self.binary), *arguments]
+        return subprocess.check_output(command, env=variables, text=True, timeout=120)
+
+    def start_host(self, name: str, role: str, *arguments: str) -> None:
+        directory = self.directory / name
+        self.spawn(
+            name, role, *arguments, "--ip=127.0.0.1", "--foreground", f"--name={name}",
+            f"--work_dir={directory}",
+        )
+        log = directory.with_suffix(".log")
+        wait_for(name, lambda: re.search("^ready ", log.read_text(), re.MULTILINE))
+
+    def start_servers(self) -> None:
+        self.start_host(
+            "master0", "servers", "init", "--no_agent", "--network=none",
+            f"--set=master.state_dir={self.directory}/state",
+        )
+
+    def start_agent(self, number: int) -> None:
+        printed = self.client("token", "create", "--join", "agent")
+        [join] = re.findall(r"tepui (join .*)", printed)
+        settings = [
+            f"runtime_dir={self.directory}/agent{number}-run", "containerizers=mesos",
+            f"cgroups_root={self.task_groups[number]}", "resources=cpus:100;mem:16000",
+            "cgroups_favordynmods=false",  # That option of the host would outlast the run.
+        ]
+        self.start_host(
+            f"agent{number}", "agents", *join.split(), f"--agent_port={5060 + number}",
+            *(f"--set=agent.{setting}" for setting in settings),
+        )
+
+    def ping_timeout(self) -> str:
+        settings = (self.directory / "master0/node.toml").read_text()
+        [seconds] = re.findall(r'^agent_ping_timeout = "(\d+)secs"', settings, re.MULTILINE)
+        return f"{seconds} s"
+
+    def launch(self, name: str, count: int) -> float:
+        file = self.directory / f"{name}.json"
+        file.write_text(json.dumps(self.app(name, count)))
+        begin = time.time()
+        self.client("run", str(file), "--yes")
+        return wait_for(f"the tasks of {name}", lambda: self.started(name, count)) - begin
+
+    def freeze_first_agent(self) -> None:
+        # The agent is a child of `tepui join`.
+        parent = self.processes["agent0"].pid
+        lists = Path(f"/proc/{parent}/task").glob("*/children")
+        children = [int(pid) for file in lists for pid in file.read_text().split()]
+        for pid in [parent, *children]:
+            os.kill(pid, signal.SIGSTOP)
 
 
 class Nomad(System):

@@ -17,7 +17,17 @@ from statistics import median
 # The code that starts, measures and removes a cluster is that of the report on Nomad.
 sys.path.append(str(Path(__file__).resolve().parents[1] / "nomad"))
 
-from compare import PUBLISHED, busy_cores, commit, figure, host, isolate, removing
+from compare import (
+    PUBLISHED,
+    build,
+    busy_cores,
+    commit,
+    host,
+    isolate,
+    quantity,
+    removing,
+    spread,
+)
 from queues import PROGRAM, SLOTS, HyperQueue, Queue, Slurm, TepuiQueue, program
 from systems import CGROUPS, Samples
 
@@ -50,10 +60,11 @@ def measure(queue: Queue, members: int, samples: Samples) -> None:
 
 
 def row(name: str, samples: Samples) -> str:
-    cpu = samples["cpu"]
-    spread = f"{figure(min(cpu))} to {figure(max(cpu))}" if cpu[1:] else "one run"
-    parts = [figure(median(samples[part]), 2) for part in ["servers", "rest", "clients", "wall"]]
-    return f"| {name} | {figure(median(cpu))} | {spread} | {' | '.join(parts)} |"
+    cpu, *parts = (
+        quantity(median(samples[part]), "s")
+        for part in ["cpu", "servers", "rest", "clients", "wall"]
+    )
+    return f"| {name} | {cpu} | {spread(samples['cpu'], 's')} | {' | '.join(parts)} |"
 
 
 def main() -> None:
@@ -62,7 +73,7 @@ def main() -> None:
     parser.add_argument("python", help="a Python that has the package hyperqueue")
     parser.add_argument("--out", type=Path, default=PUBLISHED, help="the report's directory")
     parser.add_argument("--members", type=int, default=1000, help="the array's size, 1 to 100000")
-    parser.add_argument("--rounds", type=int, default=3, help="runs of each system, 1 to 100")
+    parser.add_argument("--rounds", type=int, default=2, help="runs of each system, 1 to 100")
     flags = parser.parse_args()
     binaries: dict[type[Queue], Path] = {}
     for kind, name in zip(NAMES, [flags.tepui, "slurmctld", flags.python], strict=True):
@@ -92,12 +103,14 @@ def main() -> None:
                 versions[name] = f"`{queue.version()}`"
     rows = "\n".join(row(NAMES[kind], samples) for kind, samples in results.items())
     print(rows)
+    del versions["Tepui"]
+    totals = {NAMES[kind]: quantity(median(each["cpu"]), "s") for kind, each in results.items()}
     flags.out.mkdir(parents=True, exist_ok=True)
     template = Path(__file__).with_name("template.md").read_text()
     (flags.out / "queue-cost.md").write_text(template.format(
         rows=rows, members=flags.members, rounds=flags.rounds, slots=SLOTS, program=PROGRAM,
-        warm_up=WARM_UP, clean_up=CLEAN_UP, versions=", ".join(versions.values()),
-        after=busy_cores(), **facts,
+        build=build(binaries[TepuiQueue]), clean_up=CLEAN_UP, versions=", ".join(versions.values()),
+        after=busy_cores(), **totals, **facts,
     ))
 
 

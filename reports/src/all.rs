@@ -1,19 +1,19 @@
 //! Generates all published reports, one at a time. A report that is up to date with the checkout's
 //! code is skipped, so running the command again resumes after an interruption.
 
-use crate::catalog::Requirement::{Baseline, Binary, External, Optimised, Root, Script, Spark};
-use crate::catalog::{Entry, MUTANTS, REPORTS, SOAK, SOAK_FLAGS, known};
-use crate::commands::containers::cost::BASELINE_VARIABLE;
-use crate::commands::frameworks::spark_home;
+mod scripts;
+
+use crate::catalog::Requirement::{Binary, External, Installed, Root, Tool};
+use crate::catalog::{Entry, MUTANTS, REPORTS, Requirement, SOAK, SOAK_FLAGS, known};
 use crate::commands::{Error, at, external_input, mutants, target_directory};
+use crate::conditions::{commit_of, record_seconds, recorded_seconds};
 use crate::inputs::Inputs;
-use crate::page::commit_of;
-use crate::setup::{Setup, is_published, uncommitted};
+use crate::setup::{PUBLISHED, Setup, is_published, uncommitted};
 use crate::{overview, topics};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
 use tepui_render::Table;
@@ -21,19 +21,44 @@ use tepui_render::Table;
 /// Which reports to generate.
 #[derive(Args, Debug)]
 pub struct Selection {
-    /// Only these reports, in this order [default: all, the short and most quoted ones first].
+    /// Only these reports, in this order [default: all, the tests before the benchmarks].
     #[arg(value_parser = PossibleValuesParser::new(known().map(|report| report.name)))]
     reports: Vec<String>,
     /// Also regenerate reports that are up to date.
     #[arg(long)]
     again: bool,
-    /// Only list the reports: whether each is stale, what it requires, and roughly how long it
-    /// takes.
+    /// Only list the reports: whether each is stale, what it requires, and how long it last took.
     #[arg(long)]
     list: bool,
     /// Flags to pass to the report. Requires that exactly one report is named.
     #[arg(last = true)]
     flags: Vec<String>,
+}
+
+impl Requirement {
+    /// What to provide, or `None` if the requirement is met.
+    fn missing(self) -> Option<String> {
+        match self {
+            Root if !nix::unistd::geteuid().is_root() => Some(String::from("root")),
+            External(name) if !external_input(name).exists() => {
+                Some(format!("$TEPUI_SHARED/{name}"))
+            }
+            Installed(names) => {
+                let missing = names.iter().find(|name| scripts::find(name).is_none())?;
+                Some(format!("the program {missing}"))
+            }
+            Tool(name) if !tools_directory().join(name).exists() => {
+                Some(format!("{name} from .ci/tools"))
+            }
+            _ => None,
+        }
+    }
+}
+
+/// Where `.ci/tools` installs programs.
+fn tools_directory() -> PathBuf {
+    let tools = std::env::var_os("TEPUI_TOOLS");
+    tools.map_or_else(|| target_directory().join("tools"), PathBuf::from)
 }
 
 impl Entry {
@@ -55,33 +80,26 @@ impl Entry {
 
     /// Why this command cannot generate the report, or `None` if it can.
     fn reason_to_skip(&self) -> Option<String> {
-        self.requires
-            .iter()
-            .find_map(|requirement| match requirement {
-                Root if !nix::unistd::geteuid().is_root() => {
-                    Some(String::from("skipped: requires root"))
-                }
-                Baseline if std::env::var_os(BASELINE_VARIABLE).is_none() => Some(format!(
-                    "skipped: requires the path of an earlier tepui in {BASELINE_VARIABLE}"
-                )),
-                External(name) if !external_input(name).exists() => Some(format!(
-                    "skipped: requires $TEPUI_SHARED/{name}; see reports/README.md"
-                )),
-                Spark if !spark_home().exists() => Some(format!(
-                    "skipped: requires Spark in {}; run .ci/tools to install it",
-                    spark_home().display()
-                )),
-                Script(path) => Some(format!("skipped: run {path}; see reports/README.md")),
-                _ => None,
-            })
+        let missing = self.requires.iter().find_map(|one| one.missing());
+        let missing = missing.or_else(|| self.script?.missing())?;
+        Some(format!(
+            "skipped: requires {missing}; see reports/README.md"
+        ))
+    }
+
+    /// How long the report took when it was last generated, in `out` or else for publishing.
+    fn last_seconds(&self, out: &Path) -> Option<u64> {
+        let published = || recorded_seconds(Path::new(PUBLISHED), self.name);
+        recorded_seconds(out, self.name).or_else(published)
     }
 
     fn command(&self, selection: &Selection, setup: &Setup) -> Result<Command, Error> {
-        let mut command = Command::new(std::env::current_exe()?);
-        if self.requires.contains(&Optimised) && cfg!(debug_assertions) {
-            command = Command::new("cargo");
-            command.args(["run", "--release", "-p", "tepui-reports", "--"]);
+        if let Some(script) = self.script {
+            let mut command = script.command(setup)?;
+            command.args(&selection.flags);
+            return Ok(command);
         }
+        let mut command = Command::new(std::env::current_exe()?);
         command.arg(self.name).args(&selection.flags);
         if self.requires.contains(&Binary) {
             command.arg("--binary").arg(setup.tepui()?);
@@ -102,7 +120,8 @@ impl Entry {
         Ok(command)
     }
 
-    fn make(&self, selection: &Selection, setup: &Setup) -> Result<(), Error> {
+    /// Generates the report, and returns how many seconds that took.
+    fn make(&self, selection: &Selection, setup: &Setup) -> Result<u64, Error> {
         let out = &setup.flags.out;
         // Check again before each report, because the checkout may have been edited since the
         // command started.
@@ -115,6 +134,7 @@ impl Entry {
         }
         let directory = if self.name == MUTANTS { out } else { &draft };
         let mut command = self.command(selection, setup)?;
+        let started = Instant::now();
         let status = at(self.name, command.arg("--out").arg(directory).status())?;
         if !status.success() {
             let directory = directory.display();
@@ -122,11 +142,13 @@ impl Entry {
                 "{status}; partial results are in {directory}"
             )));
         }
+        let seconds = started.elapsed().as_secs();
+        at(out.display(), fs::create_dir_all(out))?;
+        record_seconds(out, self.name, seconds)?;
         if directory == out {
-            return Ok(());
+            return Ok(seconds);
         }
         refuse_uncommitted(out)?;
-        at(out.display(), fs::create_dir_all(out))?;
         let mut files =
             at(draft.display(), fs::read_dir(&draft))?.collect::<Result<Vec<_>, _>>()?;
         // The Markdown file marks the report as up to date, so it is copied last.
@@ -140,7 +162,7 @@ impl Entry {
         if is_published(out) {
             overview::update(out)?;
         }
-        Ok(())
+        Ok(seconds)
     }
 }
 
@@ -165,30 +187,27 @@ pub fn run(selection: &Selection, setup: &Setup) -> Result<(), Error> {
     if !selection.list {
         refuse_uncommitted(out)?;
     }
-    let mut table = Table::new(&["report", "about minutes", "state"]);
+    let mut table = Table::new(&["report", "last took", "state"]);
     let mut failed = Vec::new();
     let mut stale = 0;
+    let mut stale_seconds = 0;
     for (index, report) in reports.iter().enumerate() {
-        let Entry { name, minutes, .. } = *report;
+        let name = report.name;
         let staleness = report.staleness(out);
         let state = match (staleness, report.reason_to_skip()) {
             (None, _) if !selection.again => String::from("current"),
             (Some(why), reason) if selection.list => {
                 stale += 1;
+                stale_seconds += report.last_seconds(out).unwrap_or(0);
                 let next = reason.as_deref().unwrap_or("to be made");
                 format!("stale ({why}), {next}")
             }
             (_, Some(reason)) => reason,
             (None, None) if selection.list => String::from("to be made"),
             (_, None) => {
-                eprintln!(
-                    "[{}/{}] {name}, about {minutes} min",
-                    index + 1,
-                    reports.len()
-                );
-                let started = Instant::now();
+                eprintln!("[{}/{}] {name}", index + 1, reports.len());
                 match report.make(selection, setup) {
-                    Ok(()) => format!("made in {} s", started.elapsed().as_secs()),
+                    Ok(seconds) => format!("made in {seconds} s"),
                     Err(Error(why)) => {
                         failed.push(name);
                         format!("failed: {why}")
@@ -196,11 +215,18 @@ pub fn run(selection: &Selection, setup: &Setup) -> Result<(), Error> {
                 }
             }
         };
-        table.row([name.to_owned(), minutes.to_string(), state]);
+        let took = report.last_seconds(out).map_or_else(String::new, minutes);
+        table.row([name.to_owned(), took, state]);
     }
     print!("{}", table.plain());
     if selection.list {
         println!("{stale} of {} reports are stale.", reports.len());
+        if stale_seconds > 0 {
+            println!(
+                "Those with a recorded time last took {}.",
+                minutes(stale_seconds)
+            );
+        }
         if is_published(out) && !overview::is_current(out) {
             println!("The overview is stale: run `tepui-reports overview`.");
         }
@@ -209,6 +235,10 @@ pub fn run(selection: &Selection, setup: &Setup) -> Result<(), Error> {
         return Ok(());
     }
     Err(Error(format!("not made: {}", failed.join(", "))))
+}
+
+fn minutes(seconds: u64) -> String {
+    format!("{:.1} min", seconds as f64 / 60.0)
 }
 
 /// Fails if the checkout has uncommitted changes, because a published figure must come from code

@@ -10,7 +10,7 @@ use toml::{Table, Value};
 
 /// Files and directories that no measured program is built from. A report that reads or runs one of
 /// them lists it in [`catalog::own_inputs`].
-const UNMEASURED: [&str; 20] = [
+const UNMEASURED: [&str; 21] = [
     ".ci",
     // This one is compared package by package.
     "Cargo.lock",
@@ -23,6 +23,7 @@ const UNMEASURED: [&str; 20] = [
     "reports/queue-cost",
     "reports/timings",
     // These only read and arrange finished reports.
+    "reports/src/conditions.rs",
     "reports/src/inputs.rs",
     "reports/src/overview.rs",
     "reports/src/topics.rs",

@@ -3,9 +3,9 @@
 use clap::{Parser, Subcommand};
 use std::process::ExitCode;
 use tepui_reports::commands::{
-    self, agent_order, allocation, append, clusters, colocation, containers, failover, frameworks,
-    fuzz, graphs, growth, kills, launch, mutants, plan_sizes, planning, predictions, queue_waits,
-    recording, rehearsal, schedulers, security, sharing, soak, speed, state, swarm, tasks, timings,
+    self, agent_order, append, clusters, colocation, containers, failover, fuzz, graphs, growth,
+    kills, launch, mutants, plan_sizes, predictions, queue_waits, recording, rehearsal, schedulers,
+    security, soak, speed, state, swarm, tasks, timings,
 };
 use tepui_reports::setup::{SetupFlags, is_published};
 use tepui_reports::{Setup, all, overview};
@@ -26,8 +26,6 @@ enum Command {
     All(all::Selection),
     /// Compares the orders in which agents are offered, on tasks that come and go.
     AgentOrder(agent_order::Options),
-    /// Measures the allocation cycle, and compares it with that of Mesos.
-    Allocation(allocation::Options),
     /// Measures durable appends to three masters' logs, and compares them with those of etcd.
     Append(append::Options),
     /// Simulates two large clusters, and measures the CPU time and the memory.
@@ -44,8 +42,6 @@ enum Command {
     Answer { port: u16 },
     /// Kills the leader of a real cluster, and compares the time to recover with that of Mesos.
     Failover(failover::Options),
-    /// Measures how much Tepui adds to Spark's startup time, and how soon Spark finds a new leader.
-    Frameworks(frameworks::Options),
     /// Runs each fuzz target under libFuzzer.
     Fuzz(fuzz::Options),
     /// Measures what the metrics of tasks cost an agent, and how fast an app's graphs load.
@@ -62,14 +58,12 @@ enum Command {
     Kills(kills::Options),
     /// Launches tasks through the scheduler API, and compares the speed with that of Mesos.
     Launch(launch::Options),
-    /// Compares the agent's CPU time for a task with that of another binary.
+    /// Measures the agent's CPU time for a task, optionally beside that of another binary.
     LaunchCost(containers::cost::Options),
     /// Plants each bug of `sim/mutants` in a scratch copy and counts the seeds until it is found.
     Mutants(mutants::Options),
     /// Merges new reports into their pages, and writes the page of headline figures.
     Overview,
-    /// Measures the planner on a published trace.
-    Planning(planning::Options),
     /// Compares the verdicts of rehearsals, previews and the planner with simulated outcomes.
     Predictions(predictions::Options),
     /// Compares the same verdicts with outcomes on real processes.
@@ -86,8 +80,6 @@ enum Command {
     Schedulers(schedulers::Options),
     /// Measures what TLS and permission checks cost, and how long a host takes to join.
     Security(security::Options),
-    /// Compares separate clusters for services and batch work with a shared one, on openb.
-    Sharing(sharing::Options),
     /// Injects random faults into a real cluster, checks its invariants, and measures how long it
     /// takes to recover.
     Soak(soak::Options),
@@ -102,8 +94,6 @@ enum Command {
     Tasks(tasks::Options),
     /// Runs six scenarios in the simulator and on real processes, and compares their timings.
     Timings(timings::Options),
-    /// Rehearses ten changes, and carries each out on a real cluster.
-    Verdicts,
 }
 
 fn main() -> ExitCode {
@@ -136,7 +126,6 @@ fn run(command: Command, setup: &Setup) -> Result<ExitCode, commands::Error> {
         Command::Soak(options) => return soak::run(&options, setup),
         Command::Kills(options) => return kills::run(&options, setup),
         Command::AgentOrder(options) => agent_order::run(&options, setup),
-        Command::Allocation(options) => allocation::run(&options, setup),
         Command::Append(options) => append::run(&options, setup),
         Command::Clusters => clusters::run(setup),
         Command::Containers(options) => containers::run(&options, setup),
@@ -148,11 +137,9 @@ fn run(command: Command, setup: &Setup) -> Result<ExitCode, commands::Error> {
         }
         Command::All(selection) => all::run(&selection, setup),
         Command::Failover(options) => failover::run(&options, setup),
-        Command::Frameworks(options) => frameworks::run(&options, setup),
         Command::Launch(options) => launch::run(&options, setup),
         Command::LaunchCost(options) => containers::cost::run(&options, setup),
         Command::Mutants(options) => mutants::run(&options, setup),
-        Command::Planning(options) => planning::run(&options, setup),
         Command::Graphs(options) => graphs::run(&options, setup),
         Command::Growth(options) => growth::run(&options, setup),
         Command::QueueWaits(options) => queue_waits::run(&options, setup),
@@ -162,7 +149,6 @@ fn run(command: Command, setup: &Setup) -> Result<ExitCode, commands::Error> {
         Command::Schedulers(options) => schedulers::run(&options, setup),
         Command::Security(options) => security::run(&options, setup),
         Command::Colocation(options) => colocation::run(&options, setup),
-        Command::Sharing(options) => sharing::run(&options, setup),
         Command::Speed(options) => speed::run(&options, setup),
         Command::State(options) => state::run(&options, setup),
         Command::Swarm(options) => swarm::run(&options, setup),
@@ -171,7 +157,6 @@ fn run(command: Command, setup: &Setup) -> Result<ExitCode, commands::Error> {
         Command::Fuzz(options) => fuzz::run(&options, setup),
         Command::Predictions(options) => predictions::simulated(&options, setup),
         Command::PredictionsReal(options) => predictions::real(&options, setup),
-        Command::Verdicts => predictions::verdicts(setup),
     };
     result.map(|()| ExitCode::SUCCESS)
 }

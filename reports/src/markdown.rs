@@ -25,6 +25,17 @@ pub(crate) fn cell<'a>(report: &'a str, row: &str, column: &str) -> Option<&'a s
     })
 }
 
+/// The paragraphs as one text, with an empty line between them.
+pub(crate) fn join(paragraphs: &[String]) -> String {
+    let trimmed = Vec::from_iter(paragraphs.iter().map(|paragraph| paragraph.trim()));
+    trimmed.join("\n\n") + "\n"
+}
+
+/// The paragraph after the title, in one line. It gives a report's result.
+pub(crate) fn result(report: &str) -> Option<String> {
+    Some(report.split("\n\n").nth(1)?.replace('\n', " "))
+}
+
 /// The text of the first heading.
 pub(crate) fn title(report: &str) -> &str {
     let heading = report.lines().find(|line| line.starts_with('#'));

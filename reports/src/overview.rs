@@ -1,9 +1,8 @@
 //! The page of headline figures. It measures nothing: each figure is read from a published report.
 
 use crate::commands::{Error, at};
-use crate::page::commit_of;
-use crate::{markdown, topics};
-use Source::{Cell, Quotient, Sentences};
+use crate::setup::is_published;
+use crate::{conditions, markdown, page, topics, units};
 use std::fs;
 use std::path::Path;
 use tepui_render::{Plot, Shape, Table};
@@ -11,156 +10,247 @@ use tepui_render::{Plot, Shape, Table};
 const PAGE: &str = "README.md";
 const PICTURE: &str = "overview.svg";
 
-/// Where a figure is in its report. A row is named by the start of its first cell.
+/// The project's README, and the lines in it between which the result of `nomad` stands.
+const MAIN_README: &str = "README.md";
+const NOMAD_MARKERS: [&str; 2] = ["<!-- nomad -->\n", "<!-- /nomad -->"];
+
+/// The words of that result that link to the report.
+const NOMAD_LINK: &str = "On the same host";
+
+/// A cell of a report's table. A row is named by the start of its first cell.
 #[derive(Clone, Copy)]
-enum Source {
-    /// A row and a column.
-    Cell(&'static str, &'static str),
-    /// Two rows and a column. The figure is the first row's number divided by the second's.
-    Quotient(&'static str, &'static str, &'static str),
-    /// This many sentences from the start of the report.
-    Sentences(usize),
+struct Place {
+    row: &'static str,
+    column: &'static str,
+}
+
+/// The figure of another system, in the same report.
+struct Other {
+    system: &'static str,
+    place: Place,
+    /// The label of the ratio in the picture. The name before the comma selects the bar's colour.
+    bar: &'static str,
 }
 
 struct Figure {
     what: &'static str,
     report: &'static str,
-    source: Source,
+    place: Place,
+    /// Whether the cell is a number per second. Then more is better, and otherwise less.
+    is_rate: bool,
+    others: &'static [Other],
 }
 
-const fn figure(what: &'static str, report: &'static str, source: Source) -> Figure {
+const fn figure(
+    what: &'static str,
+    report: &'static str,
+    row: &'static str,
+    column: &'static str,
+) -> Figure {
     Figure {
         what,
         report,
-        source,
+        place: Place { row, column },
+        is_rate: false,
+        others: &[],
     }
 }
 
-const SPEEDS: &[Figure] = &[
+const fn other(
+    system: &'static str,
+    row: &'static str,
+    column: &'static str,
+    bar: &'static str,
+) -> Other {
+    let place = Place { row, column };
+    Other { system, place, bar }
+}
+
+impl Figure {
+    const fn rate(self) -> Figure {
+        Figure {
+            is_rate: true,
+            ..self
+        }
+    }
+
+    const fn beside(self, others: &'static [Other]) -> Figure {
+        Figure { others, ..self }
+    }
+
+    fn shown(&self, cell: &str) -> String {
+        let unit = if self.is_rate { " a second" } else { "" };
+        format!("{cell}{unit}")
+    }
+}
+
+const NOMAD_EXEC: &str = "Nomad (`exec` driver, no image)";
+const NOMAD_DEFAULTS: &str = "Nomad (defaults)";
+const CONTAINERS: &str = "1,000 command tasks, 64";
+const SHARED: &str = "1,000 tasks on a shared";
+const LOST_INIT: &str = "a lost host, `tepui init`";
+const LOST_FLAGS: &str = "a lost host, default flags";
+const QUEUE_CPU: &str = "CPU time";
+
+const FIGURES: &[Figure] = &[
     figure(
-        "Start of an isolated task, ms",
+        "Start of an isolated task",
         "containers",
-        Cell("a program of the host", "p50"),
+        "start of a program",
+        "median",
     ),
     figure(
-        "CPU time for that task, ms",
+        "CPU time for that task",
         "launch-cost",
-        Cell("total", "measured"),
+        "total",
+        "64 at a time",
     ),
-    figure("Tasks on one master", "tasks", Cell("Tepui", "tasks")),
+    figure("Start of an app's instance", "nomad", "start one", "Tepui").beside(&[other(
+        NOMAD_EXEC,
+        "start one",
+        "Nomad",
+        "Nomad, start of an instance",
+    )]),
     figure(
-        "Seconds to launch them on simulated agents",
-        "tasks",
-        Cell("Tepui", "seconds"),
-    ),
+        "CPU time for that instance, with the servers",
+        "nomad",
+        "CPU",
+        "Tepui",
+    )
+    .beside(&[other(
+        NOMAD_EXEC,
+        "CPU",
+        "Nomad",
+        "Nomad, CPU for an instance",
+    )]),
     figure(
-        "Durable writes per second, 64 writers",
-        "append",
-        Cell("64", "appends/s"),
-    ),
+        "Memory of an idle agent",
+        "nomad",
+        "memory of an idle",
+        "Tepui",
+    )
+    .beside(&[other(
+        "Nomad",
+        "memory of an idle",
+        "Nomad",
+        "Nomad, idle agent's memory",
+    )]),
     figure(
-        "New leader after `kill -9`, ms",
+        "One write through the API",
+        "nomad",
+        "one acknowledged",
+        "Tepui",
+    )
+    .beside(&[other(
+        "Nomad",
+        "one acknowledged",
+        "Nomad",
+        "Nomad, one write",
+    )]),
+    figure(
+        "Lost host replaced, in a cluster from `tepui init`",
+        "nomad",
+        LOST_INIT,
+        "Tepui",
+    )
+    .beside(&[other(
+        NOMAD_DEFAULTS,
+        LOST_INIT,
+        "Nomad",
+        "Nomad, lost host (tepui init)",
+    )]),
+    figure(
+        "The same with the default flags of `tepui master`",
+        "nomad",
+        LOST_FLAGS,
+        "Tepui",
+    )
+    .beside(&[other(
+        NOMAD_DEFAULTS,
+        LOST_FLAGS,
+        "Nomad",
+        "Nomad, lost host (flags)",
+    )]),
+    figure(
+        "New leader after `kill -9`",
         "failover",
-        Cell("new leader", "Tepui p50"),
+        "new leader",
+        "Tepui",
+    )
+    .beside(&[other("Mesos", "new leader", "Mesos", "Mesos, new leader")]),
+    figure(
+        "1,000 tasks, each in a container",
+        "launch",
+        CONTAINERS,
+        "tasks a second",
+    )
+    .rate()
+    .beside(&[other("Mesos", CONTAINERS, "Mesos", "Mesos, 1,000 tasks")]),
+    figure(
+        "1,000 tasks on a shared executor",
+        "launch",
+        SHARED,
+        "tasks a second",
+    )
+    .rate()
+    .beside(&[other("Mesos", SHARED, "Mesos", "Mesos, shared executor")]),
+    figure(
+        "Durable writes, 64 writers",
+        "append",
+        "64",
+        "writes a second",
+    )
+    .rate()
+    .beside(&[other("etcd", "64", "etcd", "etcd, 64 writers")]),
+    figure(
+        "CPU time for an array of trivial jobs",
+        "queue-cost",
+        "Tepui",
+        QUEUE_CPU,
+    )
+    .beside(&[
+        other("Slurm", "Slurm", QUEUE_CPU, "Slurm, CPU for an array"),
+        other(
+            "HyperQueue",
+            "HyperQueue",
+            QUEUE_CPU,
+            "HyperQueue, CPU for an array",
+        ),
+    ]),
+    figure(
+        "Tasks on one master, with simulated agents",
+        "tasks",
+        "Tepui",
+        "tasks",
     ),
+    figure("Time to launch them", "tasks", "Tepui", "time"),
     figure(
         "CPU cost of the flight recorder",
         "recording",
-        Cell("master's CPU", "cost"),
+        "master's CPU",
+        "change",
     ),
     figure(
-        "Simulated events per second",
+        "Simulated events, on one core",
         "speed",
-        Cell("whole-cluster", "events/s"),
-    ),
+        "a whole cluster",
+        "events a second",
+    )
+    .rate(),
 ];
 
-const RESULTS: &[Figure] = &[
-    figure("Growth", "growth", Sentences(1)),
-    figure("Faults in a real cluster", "soak", Sentences(1)),
-    figure("Bad input", "fuzz", Sentences(1)),
-    figure("Planted bugs", "mutants", Sentences(3)),
+/// The reports whose first sentence the page repeats, each with the text of its link.
+const RESULTS: [(&str, &str); 6] = [
+    ("swarm", "Simulated faults"),
+    ("soak", "Real faults"),
+    ("fuzz", "Bad input"),
+    ("mutants", "Planted bugs"),
+    ("predictions", "Rehearsals"),
+    ("growth", "Growth"),
 ];
-
-/// Ratios for which more than 1 favours Tepui. The name before the comma selects a bar's colour.
-const COMPARISONS: &[Figure] = &[
-    figure(
-        "Mesos, new leader",
-        "failover",
-        Cell("new leader", "times faster (p50)"),
-    ),
-    figure(
-        "Mesos, 1,000 tasks",
-        "launch",
-        Cell("1,000 command tasks, at most", "times"),
-    ),
-    figure(
-        "Mesos, shared executor",
-        "launch",
-        Cell("1,000 tasks on one shared", "times"),
-    ),
-    figure(
-        "Nomad, start of a task",
-        "nomad",
-        Cell("start one task", "ratio"),
-    ),
-    figure(
-        "Nomad, CPU for a task",
-        "nomad",
-        Cell("CPU for each", "ratio"),
-    ),
-    figure(
-        "Nomad, one write",
-        "nomad",
-        Cell("one acknowledged write", "ratio"),
-    ),
-    figure(
-        "Nomad, idle agent's memory",
-        "nomad",
-        Cell("memory of an idle agent", "ratio"),
-    ),
-    figure(
-        "Nomad, lost host (defaults)",
-        "nomad",
-        Cell("a host is lost, default", "ratio"),
-    ),
-    figure("etcd, 64 writers", "append", Cell("64", "times etcd")),
-    figure(
-        "Slurm, CPU for an array",
-        "queue-cost",
-        Quotient("Slurm", "Tepui", QUEUE_CPU),
-    ),
-    figure(
-        "HyperQueue, CPU for an array",
-        "queue-cost",
-        Quotient("HyperQueue", "Tepui", QUEUE_CPU),
-    ),
-];
-
-const QUEUE_CPU: &str = "CPU, all processes";
-
-fn number(text: &str) -> Option<f64> {
-    text.replace(',', "").parse().ok()
-}
-
-impl Source {
-    fn read(self, report: &str) -> Option<String> {
-        match self {
-            Cell(row, column) => markdown::cell(report, row, column).map(String::from),
-            Quotient(first, second, column) => {
-                let value = |row| number(markdown::cell(report, row, column)?);
-                Some(format!("{:.2}", value(first)? / value(second)?))
-            }
-            Sentences(count) => {
-                let paragraph = report.split("\n\n").nth(1)?.replace('\n', " ");
-                let text: String = paragraph.split_inclusive(". ").take(count).collect();
-                Some(text.trim().to_owned())
-            }
-        }
-    }
-}
 
 /// The page and its picture.
+#[derive(Default)]
 struct Overview {
     text: String,
     bars: Vec<(String, f64)>,
@@ -168,69 +258,80 @@ struct Overview {
     missing: Vec<String>,
 }
 
+/// The text of a report, unless it is missing or in the layout of an earlier release.
+fn read(directory: &Path, report: &str) -> Option<String> {
+    topics::read(directory, report).filter(|text| conditions::are_moved(text))
+}
+
 impl Overview {
     fn of(directory: &Path) -> Overview {
-        let mut overview = Overview {
-            text: String::from(
-                "# Tepui in figures\n\nEach figure is copied from the linked report, which has the \
-                 method, the host and the command that repeats it. [The list of all \
-                 reports](../README.md) has more.\n\n",
+        let mut overview = Overview::default();
+        let mut table = Table::new(&["Measure", "Tepui", "Compared with"]);
+        for figure in FIGURES {
+            let Some(text) = read(directory, figure.report) else {
+                continue;
+            };
+            match overview.row(figure, &text) {
+                Some(row) => table.row(row),
+                None => (overview.missing).push(format!("'{}' in {}", figure.what, figure.report)),
+            }
+        }
+        let mut paragraphs = vec![
+            String::from("# Tepui in figures"),
+            String::from(
+                "Each figure links to its report, which has the method. The other systems do not \
+                 give the same guarantees or isolation, and the reports list the differences.",
             ),
-            bars: Vec::new(),
-            missing: Vec::new(),
-        };
-        overview.add_table(directory, "speed and size", SPEEDS);
-        overview.add_table(directory, "tests", RESULTS);
-        overview.text += "## Beside other systems\n\nA ratio above 1 favours Tepui, and a ratio \
-            below 1 favours the other system. The systems do not give the same guarantees or \
-            isolation. Each report lists the differences.\n\n";
-        for (what, value) in overview.add_table(directory, "compared with", COMPARISONS) {
-            overview
-                .bars
-                .extend(number(&value).map(|value| (what.to_owned(), value)));
-        }
+            table.markdown(),
+        ];
         if !overview.bars.is_empty() {
-            overview.text += &format!("![The ratios as bars]({PICTURE})\n\n");
+            paragraphs.push(format!("![Tepui beside other systems]({PICTURE})"));
         }
-        overview.text += "Made by `tepui-reports overview`.\n";
+        paragraphs.extend([String::from("## Tests"), results(directory)]);
+        paragraphs.push(String::from("## Conditions"));
+        paragraphs.push(format!(
+            "The host: {}. Each report ends with its commit and its command, and \
+             [{file}]({file}) has its build, the host's load and the isolation of its tasks. \
+             [The list of all reports](../README.md) says how to repeat them.",
+            conditions::hosts(directory).join("; or "),
+            file = conditions::FILE
+        ));
+        paragraphs.retain(|paragraph| !paragraph.is_empty());
+        overview.text = markdown::join(&paragraphs);
         overview
     }
 
-    /// Adds the figures whose reports are published, and returns them.
-    fn add_table(
-        &mut self,
-        directory: &Path,
-        header: &str,
-        figures: &[Figure],
-    ) -> Vec<(&'static str, String)> {
-        let mut table = Table::new(&[header, "result", "report", "commit"]);
-        let mut values = Vec::new();
-        for &Figure {
-            what,
-            report,
-            source,
-        } in figures
-        {
-            let Some(text) = topics::read(directory, report) else {
-                continue;
-            };
-            let Some(value) = source.read(&text) else {
-                self.missing.push(format!("'{what}' in {report}"));
-                continue;
-            };
-            let link = format!("[{report}]({})", topics::link(report, &text));
-            table.row([
-                what,
-                &value,
-                &link,
-                commit_of(&text).unwrap_or("not stated"),
-            ]);
-            values.push((what, value));
+    /// The cells of a figure's row. Also adds its ratios to the picture.
+    fn row(&mut self, figure: &Figure, report: &str) -> Option<[String; 3]> {
+        let cell = |place: Place| markdown::cell(report, place.row, place.column);
+        let ours = cell(figure.place)?;
+        let mut compared = Vec::new();
+        for other in figure.others {
+            let theirs = cell(other.place)?;
+            compared.push(format!("{}: {}", other.system, figure.shown(theirs)));
+            let ratio = units::parse(theirs)? / units::parse(ours)?;
+            let ratio = if figure.is_rate { 1.0 / ratio } else { ratio };
+            self.bars.push((other.bar.to_owned(), ratio));
         }
-        self.text += &table.markdown();
-        self.text.push('\n');
-        values
+        let link = format!("[{}]({})", figure.what, topics::link(figure.report, report));
+        Some([link, figure.shown(ours), compared.join("; ")])
     }
+}
+
+fn results(directory: &Path) -> String {
+    let mut list = String::new();
+    for (report, what) in RESULTS {
+        if let Some(text) = read(directory, report)
+            && let Some(result) = markdown::result(&text)
+        {
+            // A further sentence may say that planted bugs were missed.
+            let count = if report == "mutants" { 2 } else { 1 };
+            let start: String = result.split_inclusive(". ").take(count).collect();
+            let link = topics::link(report, &text);
+            list += &format!("- [{what}]({link}): {}\n", start.trim());
+        }
+    }
+    list
 }
 
 /// Whether the page has the figures of the reports as they are.
@@ -240,7 +341,8 @@ pub(crate) fn is_current(directory: &Path) -> bool {
     page == overview.text && overview.missing.is_empty()
 }
 
-/// Merges new reports into their pages, and writes the page of headline figures.
+/// Merges new reports into their pages, and writes the page of headline figures. For the published
+/// reports, it also writes the comparison with Nomad into the project's README.
 ///
 /// # Errors
 /// If a file cannot be written.
@@ -257,10 +359,36 @@ pub fn update(directory: &Path) -> Result<(), Error> {
             y: String::new(),
             shape: Shape::Ratios(overview.bars),
         };
-        let svg = at(PICTURE, plot.svg())?;
-        at(PICTURE, fs::write(directory.join(PICTURE), svg))?;
+        at(
+            PICTURE,
+            fs::write(directory.join(PICTURE), page::picture(&plot)?),
+        )?;
     }
-    at(PAGE, fs::write(directory.join(PAGE), overview.text))
+    at(PAGE, fs::write(directory.join(PAGE), overview.text))?;
+    if !is_published(directory) {
+        return Ok(());
+    }
+    topics::remove_unused_pictures(directory)?;
+    if let Some(report) = read(directory, "nomad") {
+        let readme = at(MAIN_README, fs::read_to_string(MAIN_README))?;
+        let Some(readme) = with_nomad(&readme, &report) else {
+            return Err(Error(format!(
+                "{MAIN_README} lacks the lines {NOMAD_MARKERS:?}"
+            )));
+        };
+        at(MAIN_README, fs::write(MAIN_README, readme))?;
+    }
+    Ok(())
+}
+
+/// The project's README with the first paragraph of the report between its markers.
+fn with_nomad(readme: &str, report: &str) -> Option<String> {
+    let [start, end] = NOMAD_MARKERS;
+    let (before, rest) = readme.split_once(start)?;
+    let (_, after) = rest.split_once(end)?;
+    let link = format!("[{NOMAD_LINK}](reports/published/nomad.md)");
+    let result = report.split("\n\n").nth(1)?.replacen(NOMAD_LINK, &link, 1);
+    Some(format!("{before}{start}{result}\n{end}{after}"))
 }
 
 #[cfg(test)]
@@ -270,8 +398,45 @@ mod tests {
     #[test]
     fn the_published_reports_have_all_headline_figures() {
         let published = Path::new(env!("CARGO_MANIFEST_DIR")).join("published");
-        let overview = Overview::of(&published);
-        assert_eq!(overview.missing, [""; 0]);
-        assert_eq!(overview.bars.len(), COMPARISONS.len());
+        assert_eq!(Overview::of(&published).missing, [""; 0]);
+    }
+
+    #[test]
+    fn a_ratio_above_one_favours_tepui_for_times_and_for_rates() {
+        let directory = tempfile::tempdir().unwrap();
+        for (name, table) in [
+            (
+                "failover",
+                "| until | Tepui | Mesos |\n|-|\n| new leader | 20 ms | 9.5 s |",
+            ),
+            (
+                "append",
+                "| writers | writes a second | etcd |\n|-|\n| 64 | 8,000 | 4,000 |",
+            ),
+        ] {
+            let text = format!("# A\n\n{table}\n\nMeasured at commit abc by `a`.\n");
+            fs::write(directory.path().join(format!("{name}.md")), text).unwrap();
+        }
+        let overview = Overview::of(directory.path());
+        let ratios = Vec::from_iter(overview.bars.iter().map(|(_, ratio)| *ratio));
+        assert_eq!(ratios, [475.0, 2.0]);
+        for row in [
+            "| 20 ms | Mesos: 9.5 s |",
+            "| 8,000 a second | etcd: 4,000 a second |",
+        ] {
+            assert!(overview.text.contains(row), "{}", overview.text);
+        }
+    }
+
+    #[test]
+    fn the_main_readme_gets_a_short_comparison_with_nomad() {
+        let template = Path::new(env!("CARGO_MANIFEST_DIR")).join("nomad/template.md");
+        // Each placeholder becomes a number and a unit.
+        let report = fs::read_to_string(template).unwrap().replace('{', "1 {");
+        let readme = with_nomad("a\n<!-- nomad -->\nold\n<!-- /nomad -->\nb", &report).unwrap();
+        let result = readme.strip_prefix("a\n<!-- nomad -->\n").unwrap();
+        let result = result.strip_suffix("\n<!-- /nomad -->\nb").unwrap();
+        assert!(result.starts_with("[On the same host]("), "{result}");
+        assert!(result.split_whitespace().count() <= 55, "{result}");
     }
 }

@@ -1,48 +1,71 @@
-//! A report with text, tables and plots, written as Markdown, SVG, PNG and one HTML page.
+//! A report: its result, tables and plots, its method, and the conditions of the measurement.
 
 use crate::commands::{Error, at};
 use crate::setup::{Setup, host};
-use crate::{markdown, repeat};
+use crate::{conditions, csv, markdown};
 use std::fmt::Write as _;
-use std::path::Path;
-use std::{fs, io};
-use tepui_render::{Page, Plot, Shape, Table, escape};
+use std::fs;
+use tepui_render::{Plot, Table};
 
 enum Part {
     Text(String),
     Table(Table),
-    Plot { name: String, plot: Plot },
+    Plot {
+        name: String,
+        plot: Plot,
+    },
+    Picture {
+        name: String,
+        title: String,
+        svg: String,
+    },
 }
 
 /// A report. Its parts are collected first, and written together.
 pub struct Report {
     title: String,
     isolation: String,
-    profile: Option<&'static str>,
+    build: Option<&'static str>,
+    result: Vec<String>,
     parts: Vec<Part>,
+    method: Vec<String>,
+    data: Vec<(String, Table)>,
 }
 
 impl Report {
-    /// An empty report. `isolation` says how the tasks were isolated, on each side of a comparison.
+    /// An empty report. `isolation` says how Tepui's tasks were isolated.
     #[must_use]
     pub fn new(title: &str, isolation: &str) -> Report {
         Report {
             title: title.to_owned(),
             isolation: isolation.to_owned(),
-            profile: None,
+            build: None,
+            result: Vec::new(),
             parts: Vec::new(),
+            method: Vec::new(),
+            data: Vec::new(),
         }
     }
 
-    /// Sets the build profile that the report states. Call this if the measured code is in neither
-    /// `tepui` nor this program.
-    pub fn profile(&mut self, profile: &'static str) {
-        self.profile = Some(profile);
+    /// Sets the build that the report states. Call this if the measured code is in neither `tepui`
+    /// nor this program.
+    pub fn build(&mut self, build: &'static str) {
+        self.build = Some(build);
     }
 
-    /// Adds a paragraph.
+    /// Adds a sentence to the first paragraph, which gives the result.
+    pub fn result(&mut self, sentence: impl Into<String>) {
+        self.result.push(sentence.into());
+    }
+
+    /// Adds a paragraph after the tables and plots so far.
     pub fn text(&mut self, text: impl Into<String>) {
         self.parts.push(Part::Text(text.into()));
+    }
+
+    /// Adds a paragraph to the method, which follows all tables and plots.
+    pub fn method(&mut self, text: impl Into<String>) {
+        self.method.push(text.into());
     }
 
     /// Appends a table to the report.
@@ -50,19 +73,12 @@ impl Report {
         self.parts.push(Part::Table(table));
     }
 
-    /// Adds a paragraph or a table that another program has written in Markdown.
-    pub(crate) fn markdown(&mut self, paragraph: &str) {
-        let Some((header, rows)) = markdown::table(paragraph) else {
-            return self.text(paragraph.trim());
-        };
-        let mut table = Table::new(&header);
-        for row in rows {
-            table.row(row);
-        }
-        self.table(table);
+    /// Adds raw rows, which the report only links to. `name` is the stem of their `.csv` file.
+    pub fn data(&mut self, name: &str, table: Table) {
+        self.data.push((format!("{name}.csv"), table));
     }
 
-    /// Adds a plot. `name` is the stem of its `.svg` and `.png` files.
+    /// Adds a plot. `name` is the stem of its `.svg` file.
     pub fn plot(&mut self, name: &str, plot: Plot) {
         self.parts.push(Part::Plot {
             name: name.to_owned(),
@@ -70,97 +86,84 @@ impl Report {
         });
     }
 
-    /// Adds a plot with one bar for each name and value. `unit` labels the axis of the values.
-    pub fn bars(&mut self, name: &str, title: &str, unit: &str, bars: Vec<(String, f64)>) {
-        let title = title.to_owned();
-        let x = unit.to_owned();
-        let y = String::new();
-        let shape = Shape::Bars(bars);
-        self.plot(name, Plot { title, x, y, shape });
+    /// Adds a picture that the report has drawn itself. `name` is the stem of its `.svg` file.
+    pub fn picture(&mut self, name: &str, title: &str, svg: String) {
+        self.parts.push(Part::Picture {
+            name: name.to_owned(),
+            title: title.to_owned(),
+            svg,
+        });
     }
 
-    /// Writes `NAME.md`, `NAME.html` and each plot's `.svg` and `.png`. The conditions and
-    /// the instructions for repeating the report are added at the end.
+    /// Writes `NAME.md`, which ends with the conditions, and the files of its plots and raw rows.
     ///
     /// # Errors
     /// If a file cannot be written, or a plot cannot be drawn.
     pub fn write(&self, setup: &Setup, name: &str) -> Result<(), Error> {
-        let mut conditions = Table::new(&["measured under", ""]);
-        let profile = self.profile.map_or_else(|| setup.profile(), String::from);
-        let commit = if setup.commit.ends_with('+') {
-            format!("{} (with uncommitted changes)", setup.commit)
-        } else {
-            setup.commit.clone()
+        assert!(!self.result.is_empty(), "{name} states its result");
+        let out = &setup.flags.out;
+        at(out.display(), fs::create_dir_all(out))?;
+        let show = |name: &str, title: &str, svg: &str| {
+            let file = out.join(format!("{name}.svg"));
+            at(file.display(), fs::write(&file, svg)).map(|()| format!("![{title}]({name}.svg)"))
         };
+        let mut paragraphs = vec![format!("# {}", self.title), self.result.join(" ")];
+        for part in &self.parts {
+            paragraphs.push(match part {
+                Part::Text(text) => text.clone(),
+                Part::Table(table) => table.markdown(),
+                Part::Plot { name, plot } => show(name, &plot.title, &picture(plot)?)?,
+                Part::Picture { name, title, svg } => show(name, title, svg)?,
+            });
+        }
+        paragraphs.extend(self.method.iter().cloned());
+        let mut links = Vec::new();
+        for (file, table) in &self.data {
+            csv::write(&out.join(file), table)?;
+            links.push(format!("[{file}]({file})"));
+        }
+        if !links.is_empty() {
+            paragraphs.push(format!("All rows: {}.", links.join(", ")));
+        }
+        paragraphs.push(self.conditions(setup).markdown());
+        let file = out.join(format!("{name}.md"));
+        at(
+            file.display(),
+            fs::write(&file, markdown::join(&paragraphs)),
+        )
+    }
+
+    fn conditions(&self, setup: &Setup) -> Table {
+        let mut commit = setup.commit.clone();
+        if commit.ends_with('+') {
+            commit += " (with uncommitted changes)";
+        }
+        let mut table = Table::new(&conditions::HEADER);
         for (condition, value) in [
             ("commit", commit),
-            ("profile", profile),
+            (
+                "command",
+                format!("`{}`", command(std::env::args().skip(1))),
+            ),
+            (
+                "build",
+                self.build.map_or_else(|| setup.profile(), String::from),
+            ),
             ("host", host()),
             ("load", setup.load()),
             ("isolation", self.isolation.clone()),
         ] {
-            conditions.row([condition.to_owned(), value]);
+            table.row([condition.to_owned(), value]);
         }
-        let out = &setup.flags.out;
-        at(out.display(), self.write_files(out, name, conditions))
-    }
-
-    fn write_files(&self, directory: &Path, name: &str, conditions: Table) -> io::Result<()> {
-        fs::create_dir_all(directory)?;
-        let mut markdown = format!("# {}\n\n", self.title);
-        let mut page = Page::new(&self.title);
-        for part in self.parts.iter().chain([&Part::Table(conditions)]) {
-            match part {
-                Part::Text(text) => {
-                    let _ = write!(markdown, "{text}\n\n");
-                    page.text(text);
-                }
-                Part::Table(table) => {
-                    let _ = writeln!(markdown, "{}", table.markdown());
-                    page.table(table);
-                }
-                Part::Plot { name, plot } => {
-                    let svg = plot.svg().map_err(io::Error::other)?;
-                    // A file holds one picture, so leave out the variant for narrow screens.
-                    let first = svg.split_inclusive("</svg>").next().unwrap_or_default();
-                    fs::write(directory.join(format!("{name}.svg")), first)?;
-                    plot.png(&directory.join(format!("{name}.png")))
-                        .map_err(io::Error::other)?;
-                    let _ = write!(markdown, "![{name}]({name}.svg)\n\n");
-                    page.figure(&svg, "");
-                }
-            }
-        }
-        let command = command(std::env::args().skip(1));
-        let cargo = command.replacen(
-            "tepui-reports",
-            "cargo run --release -p tepui-reports --",
-            1,
-        );
-        let _ = write!(markdown, "## {}\n\n", repeat::HEADING);
-        let _ = write!(markdown, "{}\n\n", repeat::INTRODUCTION);
-        let _ = write!(markdown, "```sh\n{cargo}\n```\n\n");
-        page.markup(&format!("<h2>{}</h2>", repeat::HEADING));
-        page.text(repeat::INTRODUCTION);
-        page.command(&cargo);
-        for text in repeat::requirements(name) {
-            let _ = write!(markdown, "{text}\n\n");
-            page.text(text);
-        }
-        let _ = writeln!(markdown, "Made by `{command}`.");
-        fs::write(directory.join(format!("{name}.md")), markdown)?;
-        let page = page.html(&format!("Made by <code>{}</code>.", escape(&command)));
-        fs::write(directory.join(format!("{name}.html")), page)
+        table
     }
 }
 
-/// Extracts the commit from the Markdown text of a report.
-pub(crate) fn commit_of(markdown: &str) -> Option<&str> {
-    let row = markdown
-        .lines()
-        .rev()
-        .find_map(|line| line.strip_prefix("| commit | "))?;
-    row.split(' ').next()
+/// The plot as SVG. A file holds one picture, so the variant for narrow screens is left out.
+pub(crate) fn picture(plot: &Plot) -> Result<String, Error> {
+    let svg = at(&plot.title, plot.svg())?;
+    let first = svg.split_inclusive("</svg>").next().unwrap_or_default();
+    Ok(first.to_owned())
 }
 
 /// The command that repeats the report, without the flags whose values are paths on this host.
@@ -177,8 +180,7 @@ fn command(mut arguments: impl Iterator<Item = String>) -> String {
             "--trace",
             "--profile",
             "--scratch",
-            "--spark",
-            "--library",
+            "--program",
         ];
         if !local.contains(&flag) {
             let quote = if argument.contains(' ') { "'" } else { "" };

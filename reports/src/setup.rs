@@ -13,8 +13,8 @@ use std::time::Duration;
 /// The directory of the reports that are committed.
 pub const PUBLISHED: &str = "reports/published";
 
-/// A git pathspec that excludes the reports, which do not affect the measured code.
-const NOT_PUBLISHED: &str = ":!reports/published";
+/// Git pathspecs that exclude what publishing writes, which does not affect the measured code.
+const NOT_PUBLISHED: [&str; 2] = [":!reports/published", ":!README.md"];
 
 /// How long the host's load is observed. The kernel counts CPU time in steps of 10 ms.
 const LOAD_WINDOW: Duration = Duration::from_millis(500);
@@ -153,7 +153,7 @@ pub(crate) fn git(arguments: &[&str]) -> Option<String> {
 
 /// The files with uncommitted changes, one per line. `None` outside a checkout.
 pub(crate) fn uncommitted() -> Option<String> {
-    git(&["status", "--porcelain", "--", ".", NOT_PUBLISHED])
+    git(&[&["status", "--porcelain", "--", "."][..], &NOT_PUBLISHED].concat())
 }
 
 /// The checkout's commit, followed by `+` if there are uncommitted changes.

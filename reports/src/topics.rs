@@ -2,7 +2,7 @@
 //! first written to a file of its own, and [`merge`] then moves it into its page.
 
 use crate::commands::{Error, at};
-use crate::markdown;
+use crate::{catalog, conditions, markdown};
 use std::fs;
 use std::path::Path;
 
@@ -18,49 +18,42 @@ const TOPICS: [Topic; 8] = [
     Topic {
         name: "starting-tasks",
         question: "How fast do tasks start, and what do they cost?",
-        reports: &["launch", "launch-cost", "containers", "graphs"],
+        reports: &["containers", "launch-cost", "launch", "graphs"],
     },
     Topic {
         name: "large-clusters",
         question: "How much can masters and schedulers handle?",
-        reports: &[
-            "tasks",
-            "recording",
-            "state",
-            "schedulers",
-            "append",
-            "allocation",
-        ],
+        reports: &["tasks", "state", "schedulers", "append", "recording"],
     },
     Topic {
         name: "recovery",
         question: "How fast does a cluster recover?",
-        reports: &["failover", "lost-host", "frameworks"],
+        reports: &["failover", "lost-host"],
     },
     Topic {
         name: "batch-work",
         question: "How well does batch work run, alone and beside services?",
-        reports: &["queue-cost", "queue-waits", "colocation", "sharing"],
+        reports: &["queue-cost", "queue-waits", "colocation"],
     },
     Topic {
         name: "faults",
         question: "Does Tepui survive random faults and bad input?",
-        reports: &["soak", "kills", "fuzz", "swarm"],
+        reports: &["swarm", "soak", "kills", "fuzz"],
     },
     Topic {
         name: "simulator",
         question: "How fast and how realistic is the simulator?",
-        reports: &["speed", "clusters", "timings"],
+        reports: &["speed", "timings"],
     },
     Topic {
         name: "rehearsals",
         question: "Are rehearsals right, and how long do they take?",
-        reports: &["predictions", "predictions-real", "verdicts", "rehearsal"],
+        reports: &["predictions", "predictions-real", "rehearsal"],
     },
     Topic {
         name: "planner",
-        question: "How fast is the planner, and which order of agents is best?",
-        reports: &["planning", "agent-order"],
+        question: "Which order of offers packs tasks best?",
+        reports: &["agent-order"],
     },
 ];
 
@@ -103,14 +96,20 @@ pub(crate) fn link(report: &str, text: &str) -> String {
     }
 }
 
-/// Moves each report that has a file of its own into its page. The other sections stay as they are.
+/// Moves the conditions of each new report into their file, and the report into its page. The other
+/// sections stay as they are.
 pub(crate) fn merge(directory: &Path) -> Result<(), Error> {
+    for report in catalog::known() {
+        if let Some(text) = read_file(directory, report.name)
+            && let Some(text) = conditions::move_to_file(directory, report.name, &text)?
+        {
+            let file = directory.join(format!("{}.md", report.name));
+            at(file.display(), fs::write(&file, text))?;
+        }
+    }
     for topic in &TOPICS {
         let previous = read_file(directory, topic.name).unwrap_or_default();
-        let mut page = format!(
-            "# {}\n\nEach section is one measurement, with its own commit, host and command.\n",
-            topic.question
-        );
+        let mut page = format!("# {}\n", topic.question);
         let mut moved = Vec::new();
         for report in topic.reports {
             let text = match read_file(directory, report) {
@@ -133,12 +132,28 @@ pub(crate) fn merge(directory: &Path) -> Result<(), Error> {
         at(new.display(), fs::write(&new, page))?;
         at(file.display(), fs::rename(new, &file))?;
         for report in moved {
-            for ending in ["md", "html"] {
-                let file = directory.join(format!("{report}.{ending}"));
-                if file.exists() {
-                    at(file.display(), fs::remove_file(&file))?;
-                }
-            }
+            let file = directory.join(format!("{report}.md"));
+            at(file.display(), fs::remove_file(&file))?;
+        }
+    }
+    Ok(())
+}
+
+/// Deletes the pictures that no page shows, because a new report may have fewer than the previous.
+pub(crate) fn remove_unused_pictures(directory: &Path) -> Result<(), Error> {
+    let mut pages = String::new();
+    let mut pictures = Vec::new();
+    for file in at(directory.display(), fs::read_dir(directory))? {
+        let name = file?.file_name().to_string_lossy().into_owned();
+        if name.ends_with(".md") {
+            pages += &at(&name, fs::read_to_string(directory.join(&name)))?;
+        } else if name.ends_with(".svg") {
+            pictures.push(name);
+        }
+    }
+    for name in pictures {
+        if !pages.contains(&format!("]({name})")) {
+            at(&name, fs::remove_file(directory.join(&name)))?;
         }
     }
     Ok(())
@@ -177,6 +192,23 @@ mod tests {
     }
 
     #[test]
+    fn every_published_picture_is_shown_by_a_page() {
+        let published = Path::new(env!("CARGO_MANIFEST_DIR")).join("published");
+        let mut pages = String::new();
+        let mut pictures = Vec::new();
+        for file in fs::read_dir(&published).unwrap() {
+            let name = file.unwrap().file_name().into_string().unwrap();
+            if name.ends_with(".md") {
+                pages += &fs::read_to_string(published.join(name)).unwrap();
+            } else if !name.ends_with(".csv") {
+                pictures.push(name);
+            }
+        }
+        pictures.retain(|name| !pages.contains(&format!("]({name})")));
+        assert_eq!(pictures, [""; 0]);
+    }
+
+    #[test]
     fn every_published_page_is_known() {
         let published = Path::new(env!("CARGO_MANIFEST_DIR")).join("published");
         for file in fs::read_dir(published).unwrap() {
@@ -185,7 +217,7 @@ mod tests {
                 continue;
             };
             let is_topic = TOPICS.iter().any(|topic| topic.name == name);
-            let is_report = crate::catalog::known().any(|report| report.name == name);
+            let is_report = catalog::known().any(|report| report.name == name);
             assert!(is_topic || is_report || name == "README", "{file}");
         }
     }

@@ -1,13 +1,16 @@
 //! Runs `tepui-reports` in a small repository of its own.
 
-use serde_json::json;
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use tempfile::TempDir;
 
-/// Arguments for a report that only plots stored benchmark results, and measures nothing.
-const ALLOCATION: &[&str] = &["all", "allocation", "--", "--no-measure"];
+/// Arguments for a report that only reads the log of an earlier run, and measures nothing.
+const FUZZ: &[&str] = &["all", "fuzz", "--", "--no-measure"];
+
+/// A directory of the checkout that is searched for programs after `PATH`.
+const PROGRAMS: &str = "target/programs";
 
 struct Checkout(TempDir);
 
@@ -21,12 +24,10 @@ impl Checkout {
         checkout.write(".gitignore", "/target\n");
         checkout.write("code.rs", "first");
         checkout.write("Cargo.lock", "[[package]]\nname = \"a\"\n");
-        let results = "target/criterion/offered/new";
-        let id = json!({ "full_id": "allocator_cycle_offered/1000x50-one-role" });
-        checkout.write(&format!("{results}/benchmark.json"), &id.to_string());
-        let interval = json!({ "lower_bound": 1e6, "upper_bound": 3e6 });
-        let times = json!({ "median": { "point_estimate": 2e6, "confidence_interval": interval } });
-        checkout.write(&format!("{results}/estimates.json"), &times.to_string());
+        checkout.write("runtime/fuzz/src/bin/json.rs", "");
+        let log = "#9 DONE cov: 4 ft: 8\nDone 9 runs in 5 second(s)\nstat::peak_rss_mb: 30\n";
+        checkout.write("target/fuzz/json.log", log);
+        checkout.write(&format!("{PROGRAMS}/c++"), "");
         checkout.git(&["init"]);
         checkout.commit();
         Some(checkout)
@@ -40,8 +41,12 @@ impl Checkout {
         fs::write(self.path(name), text).unwrap();
     }
 
+    fn published(&self, file: &str) -> String {
+        fs::read_to_string(self.path(&format!("reports/published/{file}"))).unwrap_or_default()
+    }
+
     fn report(&self, name: &str) -> String {
-        fs::read_to_string(self.path(&format!("reports/published/{name}.md"))).unwrap_or_default()
+        self.published(&format!("{name}.md"))
     }
 
     /// Whether the program succeeded, and all of its output.
@@ -49,9 +54,10 @@ impl Checkout {
         let mut command = Command::new(program);
         // Isolate the command from the user's git configuration, and from the cargo that runs this
         // test.
+        let path = std::env::var("PATH").unwrap_or_default();
         command
             .env_clear()
-            .envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+            .env("PATH", format!("{path}:{PROGRAMS}"));
         let output = command
             .args(arguments)
             .current_dir(self.path(""))
@@ -93,8 +99,8 @@ fn a_report_is_made_again_only_when_the_code_has_changed() {
     let Some(checkout) = Checkout::new() else {
         return;
     };
-    checkout.expect(ALLOCATION, true, "made in");
-    checkout.expect(ALLOCATION, true, "current");
+    checkout.expect(FUZZ, true, "made in");
+    checkout.expect(FUZZ, true, "current");
     checkout.write("README.md", "a guide");
     checkout.write("core/src/tests.rs", "a test");
     checkout.write("runtime/tests/releases/1.0.0/data", "a frozen release");
@@ -103,22 +109,54 @@ fn a_report_is_made_again_only_when_the_code_has_changed() {
         "[[package]]\nname = \"a\"\n\n[[package]]\nname = \"b\"\n",
     );
     checkout.commit();
-    checkout.expect(ALLOCATION, true, "current");
+    checkout.expect(FUZZ, true, "current");
     checkout.write("code.rs", "second");
     let commit = checkout.commit();
-    checkout.expect(ALLOCATION, true, "made in");
-    let report = checkout.report("large-clusters");
-    let commit = format!("| commit | {commit} |");
-    for part in [
-        &commit,
-        "| profile | bench",
-        "| host |",
-        "| load |",
-        "| isolation |",
-        "cargo run --release -p tepui-reports -- allocation --no-measure\n",
-    ] {
-        assert!(report.contains(part), "{part} in {report}");
+    checkout.expect(FUZZ, true, "made in");
+    let report = checkout.report("faults");
+    let footer = format!("Measured at commit {commit} by `tepui-reports fuzz --no-measure`.\n");
+    assert!(report.ends_with(&footer), "{report}");
+    let conditions = checkout.published("conditions.csv");
+    assert!(
+        conditions.contains(&format!("\nfuzz,{commit},")),
+        "{conditions}"
+    );
+    assert!(
+        checkout
+            .published("fuzz.csv")
+            .ends_with("\njson,5,9,4,30\n")
+    );
+    assert!(
+        checkout
+            .report("README")
+            .contains("None of 9 generated inputs")
+    );
+    checkout.expect(&["all", "--list", "fuzz"], true, " min  current");
+}
+
+#[test]
+fn the_script_of_a_report_is_run_and_its_result_is_published() {
+    let Some(checkout) = Checkout::new() else {
+        return;
+    };
+    if !nix::unistd::geteuid().is_root() {
+        return tepui_check::skip("needs root");
     }
+    let script = "reports/nomad/compare.py";
+    let report = "# A\n\nOn the same host, $(basename \"$2\").\n\n| measured under |  |\n|---|---|\n\
+        | commit | $(git rev-parse HEAD) |";
+    let text = format!("#!/bin/sh\nmkdir -p \"$4\" && echo \"{report}\" >\"$4/nomad.md\"\n");
+    checkout.write(script, &text);
+    fs::set_permissions(checkout.path(script), fs::Permissions::from_mode(0o755)).unwrap();
+    checkout.write(&format!("{PROGRAMS}/nomad"), "");
+    checkout.write("README.md", "<!-- nomad -->\n<!-- /nomad -->\n");
+    checkout.commit();
+    let arguments = ["all", "nomad", "--binary", "code.rs"];
+    checkout.expect(&arguments, true, "made in");
+    let readme = fs::read_to_string(checkout.path("README.md")).unwrap();
+    assert!(readme.contains("nomad.md), nomad.\n"), "{readme}");
+    // The changed README does not stop further reports.
+    checkout.expect(&arguments, true, "current");
 }
 
 #[test]
@@ -173,7 +211,7 @@ fn measure_growth(flags: &[&str], rows: usize) {
         String::from_utf8_lossy(&output.stderr)
     );
     let report = fs::read_to_string(out.path().join("growth.md")).unwrap();
-    assert!(report.contains(&format!(" of {rows} rows")), "{report}");
+    assert!(report.contains(&format!(" of {rows} cases")), "{report}");
     let picture = fs::read_to_string(out.path().join("growth.svg")).unwrap();
     assert_eq!(picture.matches("<svg ").count(), 1);
 }
@@ -184,11 +222,11 @@ fn uncommitted_changes_are_not_published() {
         return;
     };
     checkout.write("code.rs", "second");
-    checkout.expect(ALLOCATION, false, "code.rs");
-    assert_eq!(checkout.report("large-clusters"), "");
+    checkout.expect(FUZZ, false, "code.rs");
+    assert_eq!(checkout.report("faults"), "");
     // With another output directory, uncommitted changes are allowed. The report never counts as up
     // to date then, so it is generated both times.
-    let elsewhere = [&["--out", "target/other"], ALLOCATION].concat();
+    let elsewhere = [&["--out", "target/other"], FUZZ].concat();
     checkout.expect(&elsewhere, true, "made in");
     checkout.expect(&elsewhere, true, "made in");
 }
@@ -214,12 +252,10 @@ fn every_planted_bug_is_listed_with_its_result_or_as_not_run() {
     let Some(checkout) = Checkout::new() else {
         return;
     };
-    let result = json!({
-        "scenario": "a.yaml", "median": 7, "range": "3 to 8", "missed": 0, "by": ["a-check"],
-        "commit": "0123abc",
-    });
-    let results = json!({ "log-03-accept-not-synced": result, "deleted-patch": result });
-    checkout.write("reports/published/mutants.json", &results.to_string());
+    let header = "patch,result,seeds,range,found by,commit";
+    let result = "found,7,3 to 8,a-check,0123abc";
+    let rows = format!("{header}\nlog-03-accept-not-synced,{result}\ndeleted-patch,{result}\n");
+    checkout.write("reports/published/mutants.csv", &rows);
     let patches = Path::new(env!("CARGO_MANIFEST_DIR")).join("../sim/mutants");
     let arguments = [
         "mutants",
@@ -228,12 +264,17 @@ fn every_planted_bug_is_listed_with_its_result_or_as_not_run() {
         patches.to_str().unwrap(),
     ];
     checkout.expect(&arguments, true, "");
+    let rows = checkout.published("mutants.csv");
+    assert!(
+        rows.contains(",found,7,3 to 8,a-check,,0123abc\n"),
+        "{rows}"
+    );
+    assert!(!rows.contains("deleted-patch"));
+    let count = fs::read_dir(patches).unwrap().count();
+    assert_eq!(rows.matches(",not run,").count(), count - 1);
     let report = checkout.report("mutants");
     assert!(
-        report.contains("| `a.yaml` | 7 | 3 to 8 | a-check |  | 0123abc |"),
+        report.contains(&format!("found 1 of {count} planted bugs")),
         "{report}"
     );
-    assert!(!report.contains("deleted-patch"));
-    let count = fs::read_dir(patches).unwrap().count();
-    assert_eq!(report.matches("| not run |").count(), count - 1);
 }

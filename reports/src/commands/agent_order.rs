@@ -4,10 +4,12 @@ use super::{Error, OPENB, SIMULATED, at, external_input};
 use crate::{Report, Setup};
 use clap::Args;
 use std::path::PathBuf;
+use tepui_core::allocator::AgentOrder;
 use tepui_plan::budget::Budget;
-use tepui_plan::churn::{self, Options as Churn};
+use tepui_plan::churn::{self, Options as Churn, Outcome, Run};
 use tepui_plan::input::{self, Mapping};
 use tepui_plan_cli::report::agent_order::Compared;
+use tepui_render::{Cell, Table};
 
 /// What to compare.
 #[derive(Args, Debug)]
@@ -23,7 +25,7 @@ pub struct Options {
     #[arg(long = "agent_order", value_delimiter = ',', default_value = ORDERS)]
     orders: Vec<String>,
     /// Loads, in percent of all GPUs.
-    #[arg(long = "load", value_delimiter = ',', default_value = "80,90,95,100")]
+    #[arg(long = "load", value_delimiter = ',', default_value = "100")]
     loads: Vec<u32>,
     /// How many frameworks share the cluster.
     #[arg(long, default_value_t = 10)]
@@ -58,23 +60,75 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     if task_lists.is_empty() {
         task_lists.extend(TASKS.map(|name| openb.join(name)));
     }
-    for tasks in &task_lists {
+    let all = all(options)?;
+    let mut header = vec![String::from("order")];
+    let mut rows = Vec::from_iter(
+        options
+            .orders
+            .iter()
+            .map(|name| vec![Cell::from(name.as_str())]),
+    );
+    for (index, tasks) in task_lists.iter().enumerate() {
         let workload = input::read(&nodes, tasks, &Mapping::default())?;
-        let all = all(options)?;
         let runs = churn::run_all(&workload, &all, &Budget::default())?;
         let compared = Compared {
             machines: workload.machines.len(),
             runs: &runs,
         };
         let name = tasks.file_stem().unwrap_or_default().to_string_lossy();
-        report.text(format!("{name}. {}", compared.method()));
-        report.table(compared.table());
-        for figure in compared.figures() {
-            report.text(figure.reading);
-            report.plot(&format!("{}-{name}", figure.name), figure.plot);
+        let name = name.trim_start_matches("openb_pod_list_");
+        let verdict = compared.verdict();
+        report.result(format!(
+            "{}, with the task list `{name}`.",
+            verdict.trim_end_matches('.')
+        ));
+        for (what, value) in COLUMNS {
+            header.push(format!("`{name}`: {what}"));
+            for (row, order) in rows.iter_mut().zip(&options.orders) {
+                row.push(Cell::number(mean_at_highest_load(&runs, order, value)?, 2));
+            }
+        }
+        if index == 0 {
+            report.method(compared.method());
+        }
+        report.data(&format!("agent-order-{name}"), compared.table());
+    }
+    let mut table = Table::new(&header);
+    for row in rows {
+        table.row(row);
+    }
+    report.table(table);
+    report.build("any: a seed gives the same run in every build");
+    report.method(format!(
+        "The default lists are from openb, the trace of a GPU cluster at Alibaba. The figures are \
+         means of {} seeds.",
+        options.seeds
+    ));
+    report.write(setup, "agent-order")
+}
+
+/// The name of a column, and its value in a run.
+type Column = (&'static str, fn(&Outcome) -> f64);
+
+const COLUMNS: [Column; 2] = [
+    ("failed launches, %", Outcome::failed_pct),
+    ("fragments, %", |outcome| outcome.mean.frag_pct),
+];
+
+fn mean_at_highest_load(
+    runs: &[Run],
+    order: &str,
+    value: fn(&Outcome) -> f64,
+) -> Result<f64, Error> {
+    let order: AgentOrder = at("--agent_order", order.parse())?;
+    let highest = runs.iter().map(|(churn, _)| churn.load_percent).max();
+    let mut values = Vec::new();
+    for (churn, outcome) in runs {
+        if churn.order == order && Some(churn.load_percent) == highest {
+            values.push(value(outcome));
         }
     }
-    report.write(setup, "agent-order")
+    Ok(values.iter().sum::<f64>() / values.len() as f64)
 }
 
 fn all(options: &Options) -> Result<Vec<Churn>, Error> {

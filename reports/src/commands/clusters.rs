@@ -56,7 +56,8 @@ struct Outcome {
 pub fn run(setup: &Setup) -> Result<(), Error> {
     let program = setup.tepui()?;
     let mut report = Report::new("Large clusters in the simulator", SIMULATED);
-    report.text(
+    report.result("The simulated clusters below converged after the loss of their leader.");
+    report.method(
         "Each cluster has three masters, and services whose tasks are all running. The leader is \
          killed after half of the simulated time. All checks are on, except that of claims above \
          1,000 agents. One thread simulates everything.",

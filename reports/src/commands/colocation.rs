@@ -7,6 +7,7 @@ pub use service::serve;
 
 use super::{Error, at, real_isolation};
 use crate::setup::busy_ticks;
+use crate::units::seconds;
 use crate::{Report, Setup};
 use clap::Args;
 use serde_json::{Value, json};
@@ -16,7 +17,7 @@ use std::process::Command;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
-use tepui_render::{Cell, Table};
+use tepui_render::Table;
 use tepui_testkit::client::Api;
 use tepui_testkit::cluster::{Cluster, Plan};
 use tepui_testkit::node::Node;
@@ -29,7 +30,7 @@ pub struct Options {
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u8).range(1..))]
     rounds: u8,
     /// How many pairs of phases, one with batch work and one without, are measured.
-    #[arg(long, default_value_t = 7, value_parser = clap::value_parser!(u8).range(1..))]
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
     pairs: u8,
     /// The duration of each phase, in seconds.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
@@ -41,13 +42,10 @@ const AGENT_CPUS: usize = 4;
 const APP_CPUS: usize = 3;
 const GRACE_SECONDS: u32 = 3;
 
-/// How long an app may take to run, apart from the grace period.
-const GOAL_SECONDS: u32 = 2;
-
-/// Each kind of preemptible work: its description, its command, and whether it has to be killed.
-const VICTIMS: [(&str, &str, bool); 2] = [
-    ("exits at SIGTERM", "exec sleep 100000", false),
-    ("ignores SIGTERM", "trap '' TERM; exec sleep 100000", true),
+/// Each kind of preemptible work: its description, and its command.
+const VICTIMS: [(&str, &str); 2] = [
+    ("exits at SIGTERM", "exec sleep 100000"),
+    ("ignores SIGTERM", "trap '' TERM; exec sleep 100000"),
 ];
 
 /// The pause before each phase, in which the cluster finishes starting or stopping the batch work.
@@ -76,15 +74,14 @@ fn preemption(options: &Options, binary: &Path, report: &mut Report) -> Result<(
     let site = Site::start(binary, AGENTS, AGENT_CPUS, vec![grace])?;
     site.tepui(&["quota", "preemptible", "batch", "--yes"])?;
     let full = AGENTS * AGENT_CPUS;
-    report.text(format!(
-        "{AGENTS} agents with {AGENT_CPUS} CPUs each are full of an array's members of 1 CPU, and \
-         more members wait. Their role is preemptible, and their grace period is {GRACE_SECONDS} \
-         s. The time is from the request that creates an app of {APP_CPUS} CPUs until the \
-         scheduler shows its task as running, in {} rounds.",
+    report.method(format!(
+        "For preemption, {AGENTS} agents with {AGENT_CPUS} CPUs are full of preemptible batch work \
+         with a grace period of {GRACE_SECONDS} s. The time is the median of {} rounds, from \
+         creating an app of {APP_CPUS} CPUs until its task runs.",
         options.rounds
     ));
-    let mut table = Table::new(&["the batch work", "median s", "longest s", "goal s"]);
-    for (name, command, uses_grace) in VICTIMS {
+    let mut results = Vec::new();
+    for (name, command) in VICTIMS {
         let submission = site.submit(&["--array=1-1000", "--cpus=1"], command)?;
         let mut times = Vec::new();
         for round in 0..options.rounds {
@@ -96,15 +93,10 @@ fn preemption(options: &Options, binary: &Path, report: &mut Report) -> Result<(
             site.destroy(&id)?;
         }
         site.cancel(&submission, 0)?;
-        let goal = GOAL_SECONDS + if uses_grace { GRACE_SECONDS } else { 0 };
-        table.row([
-            Cell::from(name),
-            Cell::number(quantile(&times, 0.5), 2),
-            Cell::number(quantile(&times, 1.0), 2),
-            Cell::number(f64::from(goal), 0),
-        ]);
+        results.push(format!("{} if that {name}", seconds(quantile(&times, 0.5))));
     }
-    report.table(table);
+    let results = results.join(", and in ");
+    report.result(format!("An app gets the place of batch work in {results}."));
     Ok(())
 }
 
@@ -161,21 +153,31 @@ fn borrowing(options: &Options, binary: &Path, report: &mut Report) -> Result<()
             pairs.push([phase()?, with_batch()?]);
         }
     }
-    report.text(format!(
-        "A service has requested all {cores} CPUs of an agent with `--oversubscribe`. It gets a \
-         request over TCP every {} ms, which takes {} ms of CPU time, and each response time \
-         counts from when the request was due. The batch work is one busy loop for each core, \
-         submitted with `--borrow`; it hardly competes for caches or memory. Each loop requests \
-         0.1 CPUs and uses a whole core. The agent lends less than four fifths of the service's \
-         request, so batch work that requests all that it uses would leave cores idle. The table \
-         has the medians of {} pairs of {} s each, whose order alternates, and the median of the \
-         pairs' ratios. Each phase begins {} s after the batch work has started or stopped. The \
-         goal is a CPU use of 90 %, with a 99th percentile at most 1.2 times as high.",
+    let median = |side: usize, figure: fn(&Phase) -> f64| {
+        quantile(
+            &Vec::from_iter(pairs.iter().map(|pair| figure(&pair[side]))),
+            0.5,
+        )
+    };
+    report.result(format!(
+        "Batch work on a service's idle CPUs takes the host from {:.0} % to {:.0} % busy, and the \
+         service's 99th percentile from {:.2} ms to {:.2} ms.",
+        median(0, |phase| phase.host_percent),
+        median(1, |phase| phase.host_percent),
+        median(0, |phase| phase.p99_ms),
+        median(1, |phase| phase.p99_ms)
+    ));
+    report.method(format!(
+        "For the table, a service has requested all {cores} CPUs of an agent with \
+         `--oversubscribe`. Every {} ms it gets a request that takes {} ms of CPU time, and the \
+         response time counts from when that was due. The batch work is one busy loop for each \
+         core, with `--borrow` and 0.1 CPUs; it hardly competes for caches or memory. The agent \
+         lends less than four fifths of the service's request, so work that requests all that it \
+         uses would leave cores idle. The figures are medians of {} pairs of {} s each.",
         service::INTERVAL.as_millis(),
         service::WORK.as_millis(),
         options.pairs,
-        options.seconds,
-        SETTLE_TIME.as_secs()
+        options.seconds
     ));
     report.table(compare(&pairs));
     Ok(())

@@ -231,10 +231,7 @@ pub(super) fn real_isolation(setup: &Setup) -> Result<String, Error> {
 }
 
 pub(super) fn describe_isolation(driver: &Driver) -> Result<String, Error> {
-    let names = driver.isolation()?.replace(',', ", ");
-    Ok(format!(
-        "Tepui: all that its agent can apply on this host: {names}."
-    ))
+    Ok(driver.isolation()?.replace(',', ", "))
 }
 
 fn runtime() -> Result<tokio::runtime::Runtime, Error> {

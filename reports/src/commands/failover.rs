@@ -1,7 +1,8 @@
 //! Measures failover on a real cluster. The leader is either killed with `kill -9`, in which case
 //! the results are compared with Mesos, or suspended so that it no longer responds.
 
-use super::{Error, Figures, MESOS_ISOLATION, real_isolation};
+use super::{Error, Figures, real_isolation};
+use crate::units::ms;
 use crate::{Report, Setup};
 use clap::{Args, ValueEnum};
 use serde::Deserialize;
@@ -20,8 +21,8 @@ impl How {
     /// The value of `--how`, and a description of what happens to the leader.
     const fn described(self) -> (&'static str, &'static str) {
         match self {
-            How::Kill => ("kill", "kill -9 of the leader"),
-            How::Stop => ("stop", "kill -STOP of the leader"),
+            How::Kill => ("kill", "`kill -9` of the leader"),
+            How::Stop => ("stop", "`kill -STOP` of the leader"),
         }
     }
 }
@@ -97,16 +98,20 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
         "failover", "--how", name, "--kills", &kills, "--agents", &agents, "--tasks", &tasks,
     ];
     let measured: Measured = setup.measure(&arguments)?;
-    let isolation = format!("{} {MESOS_ISOLATION}", real_isolation(setup)?);
-    let mut report = Report::new("Failover", &isolation);
-    report.text(format!(
-        "Three masters and {agents} agents run as real processes on one machine, with {tasks} \
-         running tasks. The fault is {what}, {kills} times. Times are in ms, from the leader's \
-         last activity. Mesos 1.12.0 with ZooKeeper was measured after kill -9, on the same kind \
-         of machine. Tasks lost: {}.",
+    let mut report = Report::new("Failover", &real_isolation(setup)?);
+    report.result(format!(
+        "After {what}, another master leads in {}, and all agents are back in {}. {} of {tasks} \
+         tasks were lost in {kills} failovers.",
+        ms(measured.new_leader.p50_ms),
+        ms(measured.agents_back.p50_ms),
         measured.tasks_lost
     ));
-    tabulate(&measured, &mut report);
+    report.table(table(&measured));
+    report.method(format!(
+        "Three masters and {agents} agents run as real processes on one host. Times are medians, \
+         from the leader's last activity. Mesos 1.12.0 was measured after `kill -9`, with ZooKeeper's \
+         default session timeout of 10 s."
+    ));
     let file = match how {
         How::Kill => "failover".to_owned(),
         How::Stop => format!("failover-{name}"),
@@ -118,39 +123,23 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     Err(Error(format!("{} tasks were lost", measured.tasks_lost)))
 }
 
-fn tabulate(measured: &Measured, report: &mut Report) {
-    let mut table = Table::new(&[
-        "until",
-        "Tepui p50",
-        "Tepui p99",
-        "Tepui range",
-        "Mesos median",
-        "Mesos range",
-        "times faster (p50)",
-    ]);
+fn table(measured: &Measured) -> Table {
+    let mut table = Table::new(&["until", "Tepui", "range", "Mesos", "range"]);
     let series = [
         &measured.new_leader,
         &measured.agents_back,
         &measured.scheduler_subscribed,
         &measured.first_offer,
     ];
-    let mut bars = Vec::new();
+    let range = |(low, high)| format!("{} to {}", ms(low), ms(high));
     for ((name, mesos), ours) in MESOS_MS.iter().zip(series) {
         table.row([
             (*name).to_owned(),
-            format!("{:.0}", ours.p50_ms),
-            format!("{:.0}", ours.p99_ms),
-            format!("{:.0} to {:.0}", ours.min_ms, ours.max_ms),
-            mesos.map_or_else(|| "not measured".to_owned(), |m| format!("{:.0}", m.median)),
-            mesos.map_or_else(String::new, |m| {
-                format!("{:.0} to {:.0}", m.range.0, m.range.1)
-            }),
-            mesos.map_or_else(String::new, |m| format!("{:.0}", m.median / ours.p50_ms)),
+            ms(ours.p50_ms),
+            range((ours.min_ms, ours.max_ms)),
+            mesos.map_or_else(|| "not measured".to_owned(), |mesos| ms(mesos.median)),
+            mesos.map_or_else(String::new, |mesos| range(mesos.range)),
         ]);
-        bars.push((format!("Tepui, {name}, p50"), ours.p50_ms));
-        bars.push((format!("Tepui, {name}, p99"), ours.p99_ms));
-        bars.extend(mesos.map(|m| (format!("Mesos, {name}, median"), m.median)));
     }
-    report.table(table);
-    report.bars("failover", "From the leader's death", "ms", bars);
+    table
 }

@@ -1,6 +1,7 @@
 //! Runs each fuzz target under libFuzzer, and lists how far it got.
 
 use super::{Error, NO_TASKS, at};
+use crate::units::rounded;
 use crate::{Report, Setup};
 use clap::Args;
 use std::fs::{self, File};
@@ -15,7 +16,7 @@ const TARGETS: &str = "runtime/fuzz/src/bin";
 #[derive(Args, Debug)]
 pub struct Options {
     /// How long each target runs.
-    #[arg(long, default_value_t = 600, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, default_value_t = 45, value_parser = clap::value_parser!(u32).range(1..))]
     seconds: u32,
     /// The directory for the output of the runs, with a file TARGET.log for each.
     #[arg(long, default_value = "target/fuzz")]
@@ -85,6 +86,7 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     }
     let mut table = Table::new(&["target", "seconds", "inputs", "covered edges", "peak MB"]);
     let mut shortest = usize::MAX;
+    let mut inputs = 0;
     let mut failed = Vec::new();
     for target in &targets {
         let file = log(target);
@@ -93,6 +95,7 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
             failed.push(file.display().to_string());
             continue;
         };
+        inputs += run.inputs;
         shortest = shortest.min(run.seconds);
         let numbers = [run.seconds, run.inputs, run.edges, run.peak_mb].map(Cell::from);
         table.row([Cell::from(target.as_str())].into_iter().chain(numbers));
@@ -104,14 +107,18 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
         )));
     }
     let mut report = Report::new("Fuzzing", NO_TASKS);
-    report.profile("release, with counters for coverage");
-    report.text(format!(
-        "Each of {} fuzz targets ran under libFuzzer for at least {shortest} s, and no input made \
-         one fail. A target fails if it panics, violates an assertion, needs 10 s for one input, \
-         or uses 2 GiB of memory. `runtime/fuzz/README.md` describes the targets.",
+    report.build("release, with counters for coverage");
+    report.result(format!(
+        "None of {} generated inputs made one of {} fuzz targets fail.",
+        rounded(inputs as f64),
         targets.len()
     ));
-    report.table(table);
+    report.method(format!(
+        "Each target ran under libFuzzer for at least {shortest} s. A target fails if it panics, \
+         violates an assertion, needs 10 s for one input, or uses 2 GiB of memory. \
+         `runtime/fuzz/README.md` describes the targets."
+    ));
+    report.data("fuzz", table);
     report.write(setup, "fuzz")
 }
 

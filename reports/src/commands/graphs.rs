@@ -2,6 +2,7 @@
 
 use super::containers::stat_numbers;
 use super::{Error, at, real_isolation};
+use crate::units::{bytes, count, ms};
 use crate::{Report, Setup};
 use clap::Args;
 use nix::sys::signal::Signal;
@@ -13,7 +14,7 @@ use std::process::Command;
 use std::thread::sleep;
 use std::time::{Duration, Instant, SystemTime};
 use tepui_core::wire;
-use tepui_render::{Cell, Table};
+use tepui_render::Table;
 use tepui_testkit::client::Api;
 use tepui_testkit::cluster::{Cluster, Plan};
 use tepui_testkit::node::Node;
@@ -80,18 +81,16 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     service.signal(Signal::SIGTERM);
     service.wait();
     let without = agent_cpu(&cluster, options.scrapes, false)?;
-    report.text(format!(
-        "One agent runs {TASKS} idle tasks, in an insecure cluster on loopback. With metrics, the \
-         app scheduler measures the tasks and `/metrics` is scraped, both every 15 seconds. \
-         Without, the scheduler is stopped and nothing is scraped. Each row covers {} seconds. The \
-         goal is that metrics cost less than 1% of a core.",
+    report.result(format!(
+        "With the metrics of {TASKS} tasks, an agent uses {with_metrics:.2} % of a core, and \
+         without them {without:.2} %."
+    ));
+    report.method(format!(
+        "The tasks are idle, and the cluster is insecure. With metrics, the app scheduler measures \
+         the tasks and `/metrics` is scraped, both every 15 s. Without, the scheduler is stopped. \
+         Each figure covers {} s.",
         (SCRAPE_INTERVAL * options.scrapes).as_secs()
     ));
-    let mut table = Table::new(&["the agent's CPU time", "% of a core"]);
-    for (name, percent) in [("with metrics", with_metrics), ("without", without)] {
-        table.row([Cell::from(name), Cell::number(percent, 2)]);
-    }
-    report.table(table);
 
     write_history(&work_dir)?;
     service.try_start()?;
@@ -213,10 +212,10 @@ fn pages(
         return Err(Error(String::from("the scheduler has lost the history")));
     }
     let master = Api(cluster.address(MASTER).to_owned());
-    let mut table = Table::new(&["loaded", "p50, ms", "longest, ms", "KiB"]);
+    let mut table = Table::new(&["loaded", "median", "longest", "size"]);
     for (name, path) in PAGES {
         let mut times = Vec::new();
-        let mut bytes = 0;
+        let mut size = 0;
         for _ in 0..LOADS {
             let began = Instant::now();
             let answer = master.get(path);
@@ -228,22 +227,22 @@ fn pages(
             if path.starts_with("/ui") && !answer.text().contains("class=\"charts\"") {
                 return Err(Error(format!("{path} has no graphs")));
             }
-            bytes = answer.body.len();
+            size = answer.body.len();
         }
         times.sort_by(f64::total_cmp);
-        table.row([
-            Cell::from(name),
-            Cell::number(times[LOADS / 2], 1),
-            Cell::number(times[LOADS - 1], 1),
-            Cell::from(bytes >> 10),
-        ]);
+        let median = ms(times[LOADS / 2]);
+        if table.is_empty() {
+            report.result(format!(
+                "An app's page with a day of graphs loads in {median}."
+            ));
+        }
+        table.row([name, &median, &ms(times[LOADS - 1]), &bytes(size as f64)]);
     }
-    report.text(format!(
-        "Then the cluster has {} apps, each with at least one real task. The loaded app has a \
-         generated history of a whole day, with {} instances. Each row is loaded {LOADS} times, \
-         and the time ends with the last byte of the response: it excludes cached assets and \
-         the browser's drawing. The goal is 200 ms.",
-        options.apps,
+    report.method(format!(
+        "The pages are loaded {LOADS} times, in a cluster with {} running apps. The app has a \
+         generated history with {} instances. The times exclude cached assets and the browser's \
+         drawing.",
+        count(options.apps),
         usage["instances"].as_array().map_or(0, Vec::len)
     ));
     report.table(table);

@@ -2,10 +2,9 @@
 //! that nothing leaks.
 
 use super::{Error, at, real_isolation};
+use crate::units::{count, seconds};
 use crate::{Report, Setup};
 use clap::Args;
-use std::collections::BTreeMap;
-use std::fmt::Display;
 use std::process::ExitCode;
 use std::time::{SystemTime, UNIX_EPOCH};
 use tepui_render::Table;
@@ -71,35 +70,39 @@ pub fn run(options: &Options, setup: &Setup) -> Result<ExitCode, Error> {
 }
 
 fn report(options: &Options, seed: u64, outcome: &Outcome, setup: &Setup) -> Result<(), Error> {
-    let isolation = real_isolation(setup)? + " Docker Engine isolates its own containers.";
-    let mut report = Report::new("Containers and random kills", &isolation);
-    report.text(format!(
-        "One agent ran {} containers, at most {} at a time, in {:.0} s, from the seed {seed}. \
-         Meanwhile tasks, processes of containers, watchdogs, the agent and Docker Engine were \
-         killed. Every task reached exactly one final state, which matches what happened to it. \
-         Afterwards no process, mount, cgroup, network, firewall rule or file was left.",
-        options.containers, options.at_once, outcome.seconds
+    let mut report = Report::new("Containers and random kills", &real_isolation(setup)?);
+    report.result(format!(
+        "One agent ran {} containers through {} random kills. Every task reached exactly one final \
+         state, which matches what happened to it. No process, mount, cgroup, network, firewall \
+         rule or file was left.",
+        count(options.containers),
+        count(outcome.kills.values().sum::<usize>())
     ));
-    report.table(table("containers", &outcome.kinds, |kind| {
-        format!("{kind:?}").to_lowercase()
-    }));
-    report.text(format!(
-        "{} of the Docker containers were launched while Docker Engine was restarting. The \
-         agent runs those itself, once it has noticed that the engine is missing.",
+    report.method(format!(
+        "The kills hit tasks, processes of containers, watchdogs, the agent and Docker Engine. At \
+         most {} containers ran at a time, for {}, from the seed {seed}. {} Docker containers were \
+         launched while Docker Engine was restarting; the agent runs those itself once it has \
+         noticed that.",
+        options.at_once,
+        seconds(outcome.seconds),
         outcome.without_engine
     ));
-    report.table(table("killed", &outcome.kills, String::clone));
-    report.table(table("final task state", &outcome.ends, String::clone));
     for why in &outcome.left_out {
-        report.text(format!("Left out: {why}."));
+        report.method(format!("Left out: {why}."));
     }
+    let mut data = Table::new(&["what", "kind", "count"]);
+    for (kind, count) in &outcome.kinds {
+        let kind = format!("{kind:?}").to_lowercase();
+        data.row(["containers", &kind, &count.to_string()]);
+    }
+    for (what, counts) in [
+        ("killed", &outcome.kills),
+        ("final task state", &outcome.ends),
+    ] {
+        for (kind, count) in counts {
+            data.row([what, kind, &count.to_string()]);
+        }
+    }
+    report.data("kills", data);
     report.write(setup, "kills")
-}
-
-fn table<K, V: Display>(title: &str, counts: &BTreeMap<K, V>, name: fn(&K) -> String) -> Table {
-    let mut table = Table::new(&[title, "count"]);
-    for (key, count) in counts {
-        table.row([name(key), count.to_string()]);
-    }
-    table
 }

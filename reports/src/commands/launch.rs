@@ -1,9 +1,9 @@
 //! Compares launching tasks through the scheduler API of a real cluster with Mesos.
 
 use super::{
-    Error, Figures, LAUNCH_DRIVER, LAUNCH_OR_CONTAINERS, MESOS_IDLE_LAUNCH_MS, MESOS_ISOLATION, at,
-    external_input, real_isolation,
+    Error, Figures, LAUNCH_DRIVER, MESOS_IDLE_LAUNCH_MS, at, external_input, real_isolation,
 };
+use crate::units::{ms, rounded};
 use crate::{Report, Setup};
 use clap::Args;
 use serde::Deserialize;
@@ -74,7 +74,7 @@ const fn mesos(rate: f64, p50_ms: f64, p99_ms: f64) -> Mesos {
 }
 
 const SHARED_500: Trial = Trial {
-    name: "500 tasks on one shared executor, one ACCEPT",
+    name: "500 tasks on a shared executor, all at once",
     driver: Driver::Script,
     tasks: 500,
     mode: "exec",
@@ -83,7 +83,7 @@ const SHARED_500: Trial = Trial {
 };
 
 const SHARED_1000: Trial = Trial {
-    name: "1,000 tasks on one shared executor, one ACCEPT",
+    name: "1,000 tasks on a shared executor, all at once",
     driver: Driver::Script,
     tasks: 1_000,
     mode: "exec",
@@ -111,7 +111,7 @@ const TRIALS: [Trial; 8] = [
         },
     },
     Trial {
-        name: "100 command tasks, one ACCEPT",
+        name: "100 command tasks, all at once",
         driver: Driver::Script,
         tasks: 100,
         mode: "cmd",
@@ -119,7 +119,7 @@ const TRIALS: [Trial; 8] = [
         mesos: mesos(15.0, 4_900.0, 6_600.0),
     },
     Trial {
-        name: "1,000 command tasks, at most 64 in flight",
+        name: "1,000 command tasks, 64 at a time",
         driver: Driver::Script,
         tasks: 1_000,
         mode: "cmd",
@@ -127,7 +127,7 @@ const TRIALS: [Trial; 8] = [
         mesos: mesos(11.6, 4_400.0, 5_800.0),
     },
     Trial {
-        name: "1,000 command tasks, one ACCEPT",
+        name: "1,000 command tasks, all at once",
         driver: Driver::Script,
         tasks: 1_000,
         mode: "cmd",
@@ -256,47 +256,57 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
             options.driver_directory().display()
         )));
     }
-    let isolation = format!("{} {MESOS_ISOLATION}", real_isolation(setup)?);
-    let mut report = Report::new("Launch", &isolation);
-    report.text(format!(
-        "One master and one agent run as real processes on loopback. A driver launches tasks of \
-         cpus:0.001;mem:1 through the v1 scheduler API in JSON, and acknowledges every update. \
-         Mesos 1.12.0 was measured with the same driver, on the same kind of machine. That driver \
-         (`script`) and its shared executor are written in Python and share the cluster's cores. \
-         Where they take more time than the cluster, the test is repeated with Tepui's compiled \
-         driver and executor (`own`). The figures are medians of {} runs, and no task failed.",
-        options.runs
-    ));
-    report.text(LAUNCH_OR_CONTAINERS);
+    let mut report = Report::new("Launch", &real_isolation(setup)?);
     let cluster = cluster(setup.tepui()?, options.port)?;
     let mut table = Table::new(&[
         "test",
+        "tasks a second",
+        "Mesos",
+        "median start",
+        "in Mesos",
+    ]);
+    let mut data = Table::new(&[
+        "test",
         "driver",
-        "tasks/s",
-        "Mesos tasks/s",
-        "times",
+        "tasks a second",
         "p50 ms",
         "p99 ms",
+        "Mesos tasks a second",
         "Mesos p50 ms",
         "Mesos p99 ms",
     ]);
-    let mut bars = Vec::new();
     for trial in &TRIALS {
         let mut runs = Vec::new();
         for _ in 0..options.runs.max(1) {
             runs.push(drive(options, setup, trial)?);
         }
-        bars.extend(bar(trial, &runs));
-        table.row(row(trial, &runs));
+        data.row(raw_row(trial, &runs));
+        if trial.driver == Driver::Own {
+            continue;
+        }
+        let rate = rounded(median(&runs, |run| run.tasks_per_s_to_finished));
+        let theirs = trial.mesos.rate.map_or_else(String::new, rounded);
+        if trial.window > 0 {
+            report.result(format!(
+                "One agent runs {rate} short tasks a second, each in its own container. Mesos ran \
+                 {theirs}."
+            ));
+        }
+        let start = ms(median(&runs, |run| run.running_p50_ms));
+        table.row([trial.name, &rate, &theirs, &start, &ms(trial.mesos.p50_ms)]);
     }
     drop(cluster);
     report.table(table);
-    report.bars(
-        "launch",
-        "Tasks launched, run and acknowledged",
-        "tasks/s",
-        bars,
-    );
+    report.method(format!(
+        "The Python driver that Mesos 1.12.0 was measured with launches tasks of 1 MiB on one \
+         master and one agent, and acknowledges every update. The figures are medians of {} runs, \
+         and no task failed. Mesos had its default isolation, which enforces no limits and creates \
+         no namespaces. Tasks on a shared executor start no container, so the driver is the \
+         bottleneck: the data file repeats them with Tepui's compiled driver (`own`). \
+         The report on containers has other figures, from a compiled driver and more samples.",
+        options.runs
+    ));
+    report.data("launch", data);
     report.write(setup, "launch")
 }
 
@@ -306,26 +316,7 @@ fn median(runs: &[Measured], figure: fn(&Measured) -> f64) -> f64 {
     figures[figures.len() / 2]
 }
 
-/// The bars of one trial in the plot: one for Tepui and, if the script was used, one for Mesos. A
-/// trial with a single task has none.
-fn bar(trial: &Trial, runs: &[Measured]) -> Vec<(String, f64)> {
-    let Some(theirs) = trial.mesos.rate else {
-        return Vec::new();
-    };
-    let name = trial.name.replace(", one ACCEPT", "");
-    let who = match trial.driver {
-        Driver::Script => "Tepui",
-        Driver::Own => "Tepui, own driver",
-    };
-    let rate = median(runs, |run| run.tasks_per_s_to_finished);
-    let mut bars = vec![(format!("{who}: {name}"), rate)];
-    if trial.driver == Driver::Script {
-        bars.push((format!("Mesos: {name}"), theirs));
-    }
-    bars
-}
-
-fn row(trial: &Trial, runs: &[Measured]) -> [String; 9] {
+fn raw_row(trial: &Trial, runs: &[Measured]) -> [String; 8] {
     let rate = median(runs, |run| run.tasks_per_s_to_finished);
     let text = |value: Option<f64>| value.map_or_else(String::new, |value| value.to_string());
     let Mesos {
@@ -340,10 +331,9 @@ fn row(trial: &Trial, runs: &[Measured]) -> [String; 9] {
             Driver::Own => String::from("own"),
         },
         format!("{rate:.0}"),
+        format!("{:.1}", median(runs, |run| run.running_p50_ms)),
+        format!("{:.1}", median(runs, |run| run.running_p99_ms)),
         text(theirs),
-        theirs.map_or_else(String::new, |theirs| format!("{:.1}", rate / theirs)),
-        format!("{:.0}", median(runs, |run| run.running_p50_ms)),
-        format!("{:.0}", median(runs, |run| run.running_p99_ms)),
         p50_ms.to_string(),
         text(p99_ms),
     ]

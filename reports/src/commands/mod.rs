@@ -1,14 +1,12 @@
 //! One module for each report.
 
 pub mod agent_order;
-pub mod allocation;
 pub mod append;
 pub mod clusters;
 pub mod colocation;
 pub mod containers;
 mod driver;
 pub mod failover;
-pub mod frameworks;
 pub mod fuzz;
 pub mod graphs;
 pub mod growth;
@@ -16,14 +14,12 @@ pub mod kills;
 pub mod launch;
 pub mod mutants;
 pub mod plan_sizes;
-pub mod planning;
 pub mod predictions;
 pub mod queue_waits;
 pub mod recording;
 pub mod rehearsal;
 pub mod schedulers;
 pub mod security;
-pub mod sharing;
 pub mod soak;
 pub mod speed;
 pub mod state;
@@ -46,20 +42,8 @@ pub(crate) const LAUNCH_DRIVER: &str = "bench";
 
 const SIMULATED: &str = "none: tasks are simulated";
 const NO_TASKS: &str = "none: no task runs";
-const MESOS_ISOLATION: &str = "Mesos 1.12.0: its default, posix/cpu and posix/mem, which enforces \
-    no limits and creates no namespaces.";
-
 /// The median time from ACCEPT to RUNNING for one command task on an idle Mesos cluster.
 const MESOS_IDLE_LAUNCH_MS: f64 = 114.0;
-
-/// A paragraph that appears in both the `launch` and the `containers` report, and explains why
-/// their launch times differ.
-const LAUNCH_OR_CONTAINERS: &str = "The reports `launch` and `containers` have different figures \
-    for starting tasks, because they use different drivers. `launch` repeats the tests that Mesos \
-    was measured with: a Python scheduler, tasks of mem:1, and a few runs, so its time for one \
-    task rests on a few samples. `containers` uses a compiled scheduler, tasks of mem:32, hundreds \
-    of samples, and launches in groups of at least 16. Tasks on a shared executor start no \
-    container at all. Compare the two only if their commits and their isolation are the same.";
 
 /// Why a report could not be created, and what to do about it.
 #[derive(Debug)]

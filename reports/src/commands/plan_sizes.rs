@@ -28,11 +28,12 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
         }
     }
     let mut report = Report::new("The planner on large clusters", NO_TASKS);
-    report.text(
+    report.result("The table has the cost and the answer of each command of `tepui plan`.");
+    report.method(
         "Each command runs once, and the time includes reading the input files. CPU is the sum \
          over all threads, which is the time on one core.",
     );
     report.table(table);
-    report.text(CLUSTERS);
+    report.method(CLUSTERS);
     report.write(setup, "plan-sizes")
 }

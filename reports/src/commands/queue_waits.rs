@@ -1,11 +1,12 @@
 //! How long the jobs of a real log wait in the queue.
 
 use super::{Error, KTH, SIMULATED, at, external_input};
+use crate::units::count;
 use crate::{Report, Setup};
 use clap::Args;
 use std::path::PathBuf;
 use tepui_job_logs::{Cluster, Log, Order, Waits, replay};
-use tepui_render::{Groups, Plot, Row, Shape, progress};
+use tepui_render::progress;
 
 /// What to replay.
 #[derive(Args, Debug)]
@@ -15,7 +16,7 @@ pub struct Options {
     #[arg(long)]
     trace: Option<PathBuf>,
     /// The numbers of hosts among which the processors are divided.
-    #[arg(long, value_delimiter = ',', default_value = "1,100")]
+    #[arg(long, value_delimiter = ',', default_value = "1")]
     hosts: Vec<u32>,
 }
 
@@ -55,43 +56,34 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
         }
     }
     let logged = Waits::as_logged(&log.jobs, processors);
+    let minutes = |waits: &Waits| format!("{:.0} minutes", waits.mean_wait_s / 60.0);
+    let mut result = format!(
+        "The {} jobs of a real log wait {} on average in the default order, and {} in the order of \
+         arrival.",
+        count(log.jobs.len()),
+        minutes(&rows[0].1),
+        minutes(&rows[1].1)
+    );
+    if let Some(logged) = &logged {
+        result += &format!(" On the original machine they waited {}.", minutes(logged));
+    }
     rows.extend(logged.map(|waits| (String::from("as logged"), waits)));
 
     let mut report = Report::new("Waits in the queue", SIMULATED);
-    report.text(format!(
-        "The {} jobs of {} run through the real queue, master and agents in the simulator, as with \
+    report.result(result);
+    report.table(Waits::table(&rows));
+    report.method(format!(
+        "The jobs of {} run through the real queue, master and agents in the simulator, as with \
          `tepui sim queue`. Each row names the queue's order, the hosts, and the processors of \
          each. A job that is larger than a host runs as a gang. `fair` is the default, and \
          `arrival` is EASY backfilling.",
-        log.jobs.len(),
         path.file_name().unwrap_or_default().display()
     ));
-    report.table(Waits::table(&rows));
-    report.text(
+    report.method(
         "A job's bounded slowdown is its wait plus its run time, divided by its run time or by 10 \
          s, whichever is longer, and at least 1. Large jobs need more than half of the processors. \
-         For KTH's log, the goals of the default order are a slowdown of at most 60 and a longest \
-         wait of at most 90 hours. The simulator predictsim publishes a slowdown of 92.58 for EASY \
-         backfilling on that log.",
+         The simulator predictsim publishes a slowdown of 92.58 for EASY backfilling on KTH's log, \
+         which is by Lars Malinowsky, from Dror Feitelson's Parallel Workloads Archive.",
     );
-    report.plot("queue-waits", slowdowns(&rows));
     report.write(setup, "queue-waits")
-}
-
-/// The axis is linear, unlike that of `Report::bars`, so that the lengths can be compared.
-fn slowdowns(rows: &[(String, Waits)]) -> Plot {
-    let bars = rows.iter().map(|(name, waits)| Row {
-        name: name.clone(),
-        values: vec![waits.mean_bounded_slowdown],
-    });
-    Plot {
-        title: "Mean bounded slowdown (lower is better)".into(),
-        x: "slowdown".into(),
-        y: String::new(),
-        shape: Shape::Groups(Groups {
-            kinds: vec!["slowdown".into()],
-            rows: bars.collect(),
-            decimals: 1,
-        }),
-    }
 }

@@ -2,6 +2,7 @@
 
 use super::{Error, SIMULATED, target_directory};
 use crate::profile::{self, Profile};
+use crate::units::{bytes, count, seconds};
 use crate::{Report, Setup};
 use clap::Args;
 use serde::Deserialize;
@@ -16,6 +17,17 @@ const PARTS: profile::Parts = &[
     ("tepui_recorder::tap::Tap::", "recorder: packing steps"),
     ("thread recorder", "recorder: its own thread"),
     STATE_MACHINE,
+];
+
+const CPU: &str = "master's CPU time";
+
+/// The name of a measure, and how its value is written.
+type Row = (&'static str, fn(f64) -> String);
+
+const ROWS: [Row; 3] = [
+    ("time to launch", seconds),
+    (CPU, seconds),
+    ("master's memory", bytes),
 ];
 
 /// How large the cluster is, and how often it is measured.
@@ -84,11 +96,7 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
                 one.recording
             )));
         }
-        Ok([
-            one.seconds,
-            one.cpu.master,
-            one.bytes_peak as f64 / f64::from(1 << 20),
-        ])
+        Ok([one.seconds, one.cpu.master, one.bytes_peak as f64])
     };
     let mut pairs = Vec::new();
     for pair in 0..options.pairs {
@@ -102,29 +110,32 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
             pairs.push((measure("off")?, on));
         }
     }
-    let mut table = Table::new(&["", "off", "on", "cost", "lowest", "highest"]);
-    for (index, name) in ["seconds", "master's CPU seconds", "master's peak MiB"]
-        .iter()
-        .enumerate()
-    {
+    let mut report = Report::new("The cost of the flight recorder", SIMULATED);
+    let mut table = Table::new(&["measure", "off", "on", "change", "range"]);
+    for (index, (name, shown)) in ROWS.into_iter().enumerate() {
         let off = spread(pairs.iter().map(|(off, _)| off[index]))[1];
         let on = spread(pairs.iter().map(|(_, on)| on[index]))[1];
         let costs = pairs
             .iter()
             .map(|(off, on)| 100.0 * (on[index] / off[index] - 1.0));
-        let [lowest, median, highest] = spread(costs);
-        let percents = [median, lowest, highest].map(|cost| format!("{cost:+.1} %"));
-        let cells = [(*name).to_owned(), format!("{off:.2}"), format!("{on:.2}")];
-        table.row(cells.into_iter().chain(percents));
+        let [lowest, median, highest] = spread(costs).map(|cost| format!("{cost:+.1} %"));
+        if name == CPU {
+            report.result(format!(
+                "Recording changes a busy master's CPU time by {median}. Single pairs of runs gave \
+                 {lowest} to {highest}."
+            ));
+        }
+        let range = format!("{lowest} to {highest}");
+        table.row([name, &shown(off), &shown(on), &median, &range]);
     }
-    let mut report = Report::new("The cost of the flight recorder", SIMULATED);
-    report.text(format!(
-        "One master, a real process, launches {tasks} tasks on {agents} simulated agents as fast \
-         as it can, as in the report on tasks. Each of {} pairs has one run with \
-         `--recording_size={}` and one with `off`. The table has the medians of both kinds, and \
-         the median, the lowest and the highest cost within a pair. The master's CPU time includes \
-         the recorder's thread.",
-        options.pairs, options.size
+    report.method(format!(
+        "One master launches {} tasks on {} simulated agents as fast as it can. Each of {} pairs \
+         has one run with `--recording_size={}` and one with `off`. The figures are medians, and \
+         the change is the median within the pairs.",
+        count(options.tasks),
+        count(options.agents),
+        options.pairs,
+        options.size
     ));
     report.table(table);
     if options.perf {

@@ -1,6 +1,7 @@
 //! Measures how long `tepui rehearse` takes, on generated snapshots of two clusters.
 
 use super::{Error, SIMULATED, at};
+use crate::units::{count, seconds};
 use crate::{Report, Setup};
 use clap::Args;
 use serde_json::{Value, json};
@@ -8,7 +9,7 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Instant;
-use tepui_render::{Cell, Table};
+use tepui_render::Table;
 
 /// The flags of the `rehearsal` report.
 #[derive(Args, Debug)]
@@ -46,40 +47,39 @@ const CHANGES: [(&str, [&str; 2]); 4] = [
 pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     let program = setup.tepui()?;
     let directory = tempfile::tempdir()?;
-    let file = directory.path().join("copy.json");
-    let mut table = Table::new(&["agents", "change", "until", "s"]);
-    for agents in CLUSTERS {
-        std::fs::write(&file, snapshot(agents).to_string())?;
-        let is_small = agents == CLUSTERS[0];
-        for (what, change) in CHANGES {
-            let runs = if is_small { options.runs } else { FIRST_RUNS };
-            let [first, all] = at(what, measure(program, &file, change, runs))?;
-            let mut rows = vec![("first result".to_owned(), first)];
-            if is_small {
-                rows.push((format!("{runs} runs"), all));
-            }
-            for (until, took) in rows {
-                table.row([
-                    Cell::from(agents),
-                    Cell::from(what),
-                    Cell::from(until),
-                    Cell::number(took, 1),
-                ]);
-            }
-        }
+    let [small, large] = CLUSTERS.map(|agents| directory.path().join(format!("{agents}.json")));
+    std::fs::write(&small, snapshot(CLUSTERS[0]).to_string())?;
+    std::fs::write(&large, snapshot(CLUSTERS[1]).to_string())?;
+    let [few, many] = CLUSTERS.map(count);
+    let runs = count(options.runs);
+    let mut table = Table::new(&[
+        String::from("change"),
+        format!("first result, {few} agents"),
+        format!("{runs} runs, {few} agents"),
+        format!("first result, {many} agents"),
+    ]);
+    let mut longest = [0.0_f64; 3];
+    for (what, change) in CHANGES {
+        let [first, all] = at(what, measure(program, &small, change, options.runs))?;
+        let [first_of_large, _] = at(what, measure(program, &large, change, FIRST_RUNS))?;
+        let times = [first, all, first_of_large];
+        longest = std::array::from_fn(|index| longest[index].max(times[index]));
+        table.row([what.to_owned()].into_iter().chain(times.map(seconds)));
     }
+    let [first, all, first_of_large] = longest.map(seconds);
     let mut report = Report::new("The speed of rehearsals", SIMULATED);
-    report.text(format!(
-        "Each agent runs {APPS_PER_AGENT} instances of different apps, an app has {INSTANCES} \
-         instances and a health check, and a rack has {RACK_AGENTS} agents. The times include \
-         reading the saved snapshot, and all cores are used."
+    report.result(format!(
+        "With {few} agents, a rehearsal shows its first result within {first}, and finishes {runs} \
+         runs within {all}. With {many} agents, the first result takes up to {first_of_large}."
     ));
     report.table(table);
-    report.text(
-        "All agents are simulated, but only the affected apps: those that are changed, or that \
-         lose an instance. All other tasks only occupy resources. No run here fails; a change \
-         that never completes takes longer, because it is simulated until its deadline.",
-    );
+    report.method(format!(
+        "Each agent runs {APPS_PER_AGENT} instances, an app has {INSTANCES} instances and a health \
+         check, and a rack has {RACK_AGENTS} agents. The times include reading the snapshot, and \
+         all cores are used. Only the affected apps are simulated; other tasks just occupy \
+         resources. A change that never completes takes longer, because it is simulated until its \
+         deadline."
+    ));
     report.write(setup, "rehearsal")
 }
 

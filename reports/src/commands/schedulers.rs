@@ -1,6 +1,7 @@
 //! Measures the service scheduler and the job scheduler on real processes.
 
 use super::{Error, Figures, at, real_isolation};
+use crate::units::{count, ms};
 use crate::{Report, Setup};
 use clap::Args;
 use serde::Deserialize;
@@ -38,10 +39,6 @@ struct Measured {
 }
 
 fn small_parts() -> [Part; 3] {
-    const SCALED: &[(&str, &str)] = &[(
-        "running",
-        "from the PUT until 100 instances are listed as running",
-    )];
     let part = |name, seconds, text: &str, rows| Part {
         name,
         size: 100,
@@ -53,67 +50,59 @@ fn small_parts() -> [Part; 3] {
         part(
             "scale",
             30,
-            "From 1 to 100 instances, with three masters and four real agents. Each instance is a \
-             process that runs `sleep`.",
-            SCALED,
+            "An app scales from 1 to 100 processes on three masters and four agents.",
+            &[("running", "an app scales to 100 instances")],
         ),
         part(
             "scale-simulated",
             15,
-            "The same with one master and four simulated agents, so without the time that the host \
-             takes to start processes.",
-            SCALED,
+            "Simulated agents have one master, and report each task as running at once.",
+            &[("running", "the same on simulated agents")],
         ),
         part(
             "leadership",
             70,
-            "Three masters and three instances of `tepui service`. The time is from the signal to \
-             the leading instance until another one has stored a change. A stopped process keeps \
-             its connections open, like an unresponsive host. A lost host takes the leading \
-             master with it, so that master receives the same signal.",
+            "A failover ends when another scheduler has stored a change. SIGSTOP leaves \
+             connections open, like an unresponsive host.",
             &[
-                ("kill", "after `kill -9`"),
-                ("stop", "after SIGSTOP"),
-                ("kill_host", "a lost host: both after `kill -9`"),
-                ("stop_host", "a lost host: both after SIGSTOP"),
+                ("kill", "failover after `kill -9` of the scheduler"),
+                ("stop", "failover after SIGSTOP of the scheduler"),
+                (
+                    "kill_host",
+                    "failover after `kill -9` of scheduler and master",
+                ),
+                (
+                    "stop_host",
+                    "failover after SIGSTOP of scheduler and master",
+                ),
             ],
         ),
     ]
 }
 
 fn large_parts(apps: u32) -> [Part; 2] {
-    let agents = apps / 10;
-    let tasks = apps * 10;
     let jobs = apps * 10;
-    let due = jobs / 20;
-    let job_agents = jobs / 500;
     [
         Part {
             name: "large",
             size: apps,
             seconds: 100,
             text: format!(
-                "{apps} apps with {tasks} instances, on one master and {agents} simulated \
-                 agents. They are posted one by one by 200 clients, while another client opens the \
-                 event stream and never reads it."
+                "The many apps run on {} simulated agents. 200 clients post them, while another \
+                 opens the event stream and never reads it.",
+                count(apps / 10)
             ),
             rows: &[
-                ("posted", "all apps are stored"),
-                ("running", "all instances run"),
-                ("list", "`GET /v2/apps`"),
-                ("list_tasks", "`GET /v2/apps?embed=apps.tasks`"),
+                ("posted", "many apps: all are stored"),
+                ("running", "many apps: all instances run"),
+                ("list", "many apps: `GET /v2/apps`"),
+                ("list_tasks", "many apps: the same with their tasks"),
                 (
                     "first_step",
-                    "from a rolling update's PUT until an agent has its first task",
+                    "many apps: an update's first task reaches its agent",
                 ),
-                (
-                    "failover",
-                    "from `kill -9` of the leader until the next one has stored a change",
-                ),
-                (
-                    "failover_launch",
-                    "from that kill until an agent has the change's task",
-                ),
+                ("failover", "many apps: failover after `kill -9`"),
+                ("failover_launch", "many apps: from that kill to a new task"),
             ],
         },
         Part {
@@ -121,13 +110,14 @@ fn large_parts(apps: u32) -> [Part; 2] {
             size: jobs,
             seconds: 40,
             text: format!(
-                "{jobs} jobs, of which {due} are scheduled for the same second, on one master and \
-                 {job_agents} simulated agents. A job has started when an agent has its task."
+                "Of the many jobs, {} are due in the same second, on {} simulated agents.",
+                count(jobs / 20),
+                count(jobs / 500)
             ),
             rows: &[
-                ("posted", "all jobs are stored, up to 10,000 at once"),
-                ("first", "from the scheduled time to the first start"),
-                ("last", "from the scheduled time to the last start"),
+                ("posted", "many jobs: all are stored"),
+                ("first", "many jobs: the first due one reaches its agent"),
+                ("last", "many jobs: the last due one reaches its agent"),
             ],
         },
     ]
@@ -140,14 +130,12 @@ fn large_parts(apps: u32) -> [Part; 2] {
 pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     let binary = setup.tepui()?;
     let (apps, rounds) = if options.quick { (100, 1) } else { (10_000, 3) };
-    let isolation = real_isolation(setup)? + " Simulated agents start no process.";
-    let mut report = Report::new("Services and jobs", &isolation);
-    report.text(format!(
-        "Masters and schedulers are real processes, and share one host with the agents and the \
-         client. A simulated agent is a connection that reports each task as running at once. \
-         The tables show the median and the longest time. Rounds: {rounds}. Storing and starting \
-         all apps or jobs is measured once."
-    ));
+    let mut report = Report::new("Services and jobs", &real_isolation(setup)?);
+    let mut table = Table::new(&["time", "median", "longest"]);
+    let mut method = format!(
+        "All processes share one host. There are {rounds} rounds, but all apps or jobs are stored \
+         and started only once."
+    );
     let mut failures = Vec::new();
     for part in small_parts().into_iter().chain(large_parts(apps)) {
         eprintln!("measuring: {}", part.name);
@@ -157,15 +145,31 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
                 error: Some(why),
                 ..Measured::default()
             });
-        report.text(&part.text);
-        report.table(table(&part, &measured));
+        method += &format!(" {}", part.text);
+        add_rows(&part, &measured, &mut table);
+        let median = |name: &str| shown(measured.times.get(name).map(|times| times.p50_ms));
+        match part.name {
+            "large" => report.result(format!(
+                "The app scheduler starts {} apps with {} instances in {}.",
+                count(apps),
+                count(apps * 10),
+                median("running")
+            )),
+            "burst" => report.result(format!(
+                "The job scheduler stores {} jobs in {}.",
+                count(part.size),
+                median("posted")
+            )),
+            _ => {}
+        }
         if let Some(why) = measured.error {
-            report.text(format!("This part did not finish. It failed while {why}."));
+            report.text(format!("The part `{}` failed while {why}.", part.name));
             failures.push(format!("{}: {why}", part.name));
         }
-        // Write the report after each part, so that an interruption loses only the current part.
-        report.write(setup, "schedulers")?;
     }
+    report.table(table);
+    report.method(method);
+    report.write(setup, "schedulers")?;
     if failures.is_empty() {
         return Ok(());
     }
@@ -185,16 +189,17 @@ fn measure(binary: &Path, part: &Part, rounds: u32, seconds: u32) -> Result<Meas
     at(place, serde_json::from_slice(&output.stdout))
 }
 
-fn table(part: &Part, measured: &Measured) -> Table {
-    let mut table = Table::new(&["ms", "median", "longest"]);
+fn shown(time_ms: Option<f64>) -> String {
+    time_ms.map_or(String::from("an unknown time"), ms)
+}
+
+fn add_rows(part: &Part, measured: &Measured, table: &mut Table) {
     for (name, description) in part.rows {
         let figures = measured.times.get(*name);
-        let shown = |ms: Option<f64>| ms.map_or(String::from("missing"), |ms| format!("{ms:.0}"));
         table.row([
             (*description).to_owned(),
             shown(figures.map(|figures| figures.p50_ms)),
             shown(figures.map(|figures| figures.max_ms)),
         ]);
     }
-    table
 }

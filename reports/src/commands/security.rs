@@ -1,6 +1,7 @@
 //! What TLS and permission checks cost, in paired runs, and how long a host takes to join.
 
 use super::{Error, at, real_isolation};
+use crate::units::ms;
 use crate::{Report, Setup};
 use clap::Args;
 use serde_json::Value;
@@ -15,7 +16,7 @@ use tepui_testkit::ports::free_ports;
 #[derive(Args, Debug)]
 pub struct Options {
     /// How many pairs of runs (one insecure, one secure) to measure, and how many host joins.
-    #[arg(long, default_value_t = 9, value_parser = clap::value_parser!(u8).range(1..=50))]
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=50))]
     pairs: u8,
 }
 
@@ -81,19 +82,9 @@ const TRIALS: [Trial; 4] = [
 /// If a run fails.
 pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     let pairs = options.pairs;
-    let isolation = real_isolation(setup)? + " Simulated agents start no process.";
-    let mut report = Report::new("What security costs", &isolation);
-    report.text(format!(
-        "Each measurement runs on an insecure cluster and on a secure one, in {pairs} pairs whose \
-         order alternates. On the secure one, all connections use TLS, and the client has the \
-         operator's token. The clients share the host's cores, so their side of TLS counts too. A \
-         run's figure for failovers is the mean of 25, because the components wait a random time \
-         before they retry. Each `GET /v2/apps` has a new connection. New HTTP connections resume \
-         a TLS session, as those of Tepui's components do. A client such as curl has a full \
-         handshake each time, which costs more. The table has the medians of the runs, \
-         and the median of the pairs' ratios."
-    ));
-    let mut table = Table::new(&["ms", "insecure", "secure", "ratio", "range of ratios"]);
+    let mut report = Report::new("What security costs", &real_isolation(setup)?);
+    let mut table = Table::new(&["work", "insecure", "secure", "ratio", "range of ratios"]);
+    let mut ratios = Vec::new();
     for (arguments, rows) in TRIALS {
         let runs: Result<Vec<_>, _> = (0..pairs).map(|n| pair(setup, arguments, n)).collect();
         let runs = runs?;
@@ -103,12 +94,28 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
                 let all: Option<Vec<f64>> = runs.iter().map(figure).collect();
                 all.ok_or_else(|| Error(format!("tepui measure {arguments}: no {place}")))
             };
-            table.row(row(name, &figures(0)?, &figures(1)?));
+            let insecure = figures(0)?;
+            let secure = figures(1)?;
+            ratios.push(ratios_of(&insecure, &secure)[1]);
+            table.row(row(name, &insecure, &secure));
         }
     }
+    let [least, _, greatest] = spread(ratios);
+    report.result(format!(
+        "With TLS and permission checks, the work below takes {least:.2} to {greatest:.2} times as \
+         long. An agent joins a secure cluster in {}, and a master with both schedulers in {}.",
+        ms(median_join(setup.tepui()?, "agent", pairs)?),
+        ms(median_join(setup.tepui()?, "master", pairs)?)
+    ));
     report.table(table);
-    report.text("From the start of `tepui join` until it prints that the host is ready.");
-    report.table(joins(setup.tepui()?, pairs)?);
+    report.method(format!(
+        "The figures are medians of {pairs} pairs of runs in alternating order, and a ratio is the \
+         median within the pairs. The clients share the host's cores, so their side of TLS counts \
+         too. New connections resume a TLS session, as those of Tepui's components do; the full \
+         handshake of a client such as curl costs more. A run's failover is the mean of 25, \
+         because the components wait a random time before they retry. A join lasts until \
+         `tepui join` prints that the host is ready."
+    ));
     report.write(setup, "security")
 }
 
@@ -134,16 +141,18 @@ fn spread(mut all: Vec<f64>) -> [f64; 3] {
     [all[0], all[all.len() / 2], all[all.len() - 1]]
 }
 
+/// The least, the median and the greatest ratio within the pairs.
+fn ratios_of(insecure: &[f64], secure: &[f64]) -> [f64; 3] {
+    let pairs = secure.iter().zip(insecure);
+    spread(pairs.map(|(secure, insecure)| secure / insecure).collect())
+}
+
 fn row(name: &str, insecure: &[f64], secure: &[f64]) -> [String; 5] {
-    let ratios = secure
-        .iter()
-        .zip(insecure)
-        .map(|(secure, insecure)| secure / insecure);
-    let [least, ratio, greatest] = spread(ratios.collect());
+    let [least, ratio, greatest] = ratios_of(insecure, secure);
     [
         name.to_owned(),
-        format!("{:.1}", spread(insecure.to_vec())[1]),
-        format!("{:.1}", spread(secure.to_vec())[1]),
+        ms(spread(insecure.to_vec())[1]),
+        ms(spread(secure.to_vec())[1]),
         format!("{ratio:.2}"),
         format!("{least:.2} to {greatest:.2}"),
     ]
@@ -178,21 +187,9 @@ fn host(mut command: Command, directory: &Path, is_master: bool) -> Result<Host,
     Err(Error(String::from("a host exited before it was ready")))
 }
 
-fn joins(binary: &Path, count: u8) -> Result<Table, Error> {
-    let mut table = Table::new(&["ms", "median", "longest"]);
-    for (name, purpose) in [
-        ("an agent", "agent"),
-        ("a master with both schedulers", "master"),
-    ] {
-        let times: Result<Vec<f64>, _> = (0..count).map(|_| join(binary, purpose)).collect();
-        let [_, median, longest] = spread(times?);
-        table.row([
-            name.to_owned(),
-            format!("{median:.0}"),
-            format!("{longest:.0}"),
-        ]);
-    }
-    Ok(table)
+fn median_join(binary: &Path, purpose: &str, count: u8) -> Result<f64, Error> {
+    let times: Result<Vec<f64>, _> = (0..count).map(|_| join(binary, purpose)).collect();
+    Ok(spread(times?)[1])
 }
 
 /// Creates a cluster, and returns how many milliseconds a second host takes to join it.
@@ -229,6 +226,6 @@ mod tests {
     #[test]
     fn the_ratio_is_that_of_pairs_so_a_slow_minute_does_not_count() {
         let row = row("x", &[10.0, 100.0, 20.0], &[12.0, 105.0, 21.6]);
-        assert_eq!(row[1..], ["20.0", "21.6", "1.08", "1.05 to 1.20"]);
+        assert_eq!(row[1..], ["20 ms", "21.6 ms", "1.08", "1.05 to 1.20"]);
     }
 }

@@ -2,6 +2,7 @@
 //! recover.
 
 use super::{Error, real_isolation};
+use crate::units::count;
 use crate::{Report, Setup};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
@@ -232,13 +233,12 @@ fn command(options: &Options, seed: u64) -> String {
 fn summary(outcome: &Outcome) -> String {
     let Outcome { writes, .. } = outcome;
     format!(
-        "{} faults in {} rounds, {:.0} minutes; {} acknowledged registry writes, {} tasks: \
-         none lost, none duplicated, nothing left behind",
-        outcome.faults.len(),
-        outcome.rounds,
+        "{} faults in {:.0} minutes lost or duplicated none of {} acknowledged writes and {} tasks, \
+         and left nothing behind",
+        count(outcome.faults.len()),
         outcome.seconds / 60.0,
-        writes.acknowledged,
-        outcome.tasks
+        count(writes.acknowledged),
+        count(outcome.tasks)
     )
 }
 
@@ -246,8 +246,8 @@ fn report(options: &Options, seed: u64, outcome: &Outcome, setup: &Setup) -> Res
     // A failure to query the isolation must not hide the result of a long run.
     let isolation = real_isolation(setup).unwrap_or_else(|Error(why)| format!("unknown: {why}"));
     let mut report = Report::new(options.title(), &isolation);
-    report.text(match &outcome.failure {
-        None => format!("Passed: {}.", summary(outcome)),
+    report.result(match &outcome.failure {
+        None => format!("In a real cluster, {}.", summary(outcome)),
         Some(failure) => format!(
             "Failed after {} faults. Expected: {}. Seen: {}",
             outcome.faults.len(),
@@ -255,30 +255,7 @@ fn report(options: &Options, seed: u64, outcome: &Outcome, setup: &Setup) -> Res
             failure.seen
         ),
     });
-    report.text(format!(
-        "{} masters, {} agents and two schedulers run as real processes, while {} operators write \
-         to the registry and tasks come and go. Recovery times are in seconds, and count only \
-         faults that did not overlap with another. For a leader they are measured from the start \
-         of the fault, because another master takes over. For all other processes they are \
-         measured from its end. The seed was {seed}.",
-        options.masters, options.agents, options.writers
-    ));
-    if let Some(apps) = outcome.apps {
-        report.text(format!(
-            "Each master's host also runs `tepui service`, which is killed, paused and cut off \
-             with its master. One app has acknowledged {} numbered records on a persistent volume, \
-             from {} tasks in a row. A client on each agent has connected to a server by its name \
-             on the cluster network, over VXLAN, {} times in all. After each round, the volume \
-             must be the same, hold every acknowledged record, and never have had two writers, \
-             and every client must connect again. At the end, the deleted apps must leave no \
-             volume, reservation or network namespace.",
-            apps.records, apps.writers, apps.connections
-        ));
-    }
-    outcome.replays.iter().for_each(|one| report.text(one));
-    for why in &outcome.left_out {
-        report.text(format!("Left out: {why}."));
-    }
+    describe(options, seed, outcome, &mut report);
     let mut kinds: BTreeMap<&str, Vec<&Seen>> = BTreeMap::new();
     for seen in &outcome.faults {
         kinds.entry(&seen.kind).or_default().push(seen);
@@ -287,12 +264,12 @@ fn report(options: &Options, seed: u64, outcome: &Outcome, setup: &Setup) -> Res
         "fault",
         "times",
         "alone",
-        "next leader p50",
-        "longest",
-        "first offer p50",
-        "longest",
-        "all tasks running p50",
-        "longest",
+        "next leader p50 s",
+        "next leader longest s",
+        "first offer p50 s",
+        "first offer longest s",
+        "all tasks running p50 s",
+        "all tasks running longest s",
     ]);
     for (kind, seen) in &kinds {
         let alone = seen.iter().filter(|seen| seen.alone).count();
@@ -307,7 +284,7 @@ fn report(options: &Options, seed: u64, outcome: &Outcome, setup: &Setup) -> Res
         }
         table.row(row);
     }
-    report.table(table);
+    report.data("soak", table);
     if outcome
         .faults
         .iter()
@@ -321,8 +298,38 @@ fn report(options: &Options, seed: u64, outcome: &Outcome, setup: &Setup) -> Res
         let figures = figures.map(|figure| figure.to_string());
         usage.row([vec![kind.clone()], figures.to_vec()].concat());
     }
-    report.table(usage);
+    report.data("soak-usage", usage);
     report.write(setup, "soak")
+}
+
+fn describe(options: &Options, seed: u64, outcome: &Outcome, report: &mut Report) {
+    report.method(format!(
+        "{} masters, {} agents and two schedulers run as real processes, while {} operators write \
+         to the cluster state and tasks come and go. Recovery times count only faults that \
+         overlapped no other: for a leader from the start of the fault, and otherwise from its \
+         end. The seed was {seed}.",
+        options.masters, options.agents, options.writers
+    ));
+    if let Some(apps) = outcome.apps {
+        report.method(format!(
+            "The app scheduler shares the faults of its master. {} tasks in a row wrote {} records \
+             to one persistent volume, and clients connected {} times by name over VXLAN. After \
+             each round, the volume must be the same, hold every acknowledged record and never \
+             have had two writers, and every client must connect again.",
+            count(apps.writers),
+            count(apps.records),
+            count(apps.connections)
+        ));
+    }
+    if outcome.failure.is_none() && !outcome.replays.is_empty() {
+        report.method(format!(
+            "Afterwards, the flight recordings of {} nodes were replayed, with identical effects.",
+            outcome.replays.len()
+        ));
+    }
+    for why in &outcome.left_out {
+        report.method(format!("Left out: {why}."));
+    }
 }
 
 fn leader(recovery: &Recovery) -> Option<f64> {
@@ -372,7 +379,7 @@ fn plot(kinds: &BTreeMap<&str, Vec<&Seen>>) -> Plot {
         });
     }
     Plot {
-        title: String::from("Until the next offer"),
+        title: String::from("From a fault to the next offer"),
         x: String::from("seconds"),
         y: String::new(),
         shape: Shape::Spread(Spread {

@@ -1,7 +1,7 @@
 //! Compares the speed of the simulator with that of public simulators.
 
 use super::{Error, SIMULATED, at, children_cpu, target_directory};
-use crate::criterion::estimates;
+use crate::units::rounded;
 use crate::{Report, Setup, profile};
 use clap::Args;
 use std::fs;
@@ -12,9 +12,6 @@ use tepui_render::Table;
 /// The flags of the `speed` report.
 #[derive(Args, Debug)]
 pub struct Options {
-    /// Do not measure; only plot the results of the last `cargo bench --bench sim_speed`.
-    #[arg(long)]
-    no_measure: bool,
     /// Measure with few samples. The results are not exact enough to publish.
     #[arg(long)]
     quick: bool,
@@ -29,43 +26,41 @@ pub struct Options {
 /// If a run fails, or the benchmark wrote no results.
 pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     let mut report = Report::new("Simulator speed", SIMULATED);
-    report.text(
-        "Events per second of CPU time, on one core and with all checks enabled. Each figure is \
-         the median of several runs of one seed. The rates of the public simulators count messages \
-         or events of tokio programs, and were measured on the same kind of machine.",
-    );
-    let mut table = Table::new(&["run", "events", "events/s"]);
-    let mut bars = Vec::new();
-    let mut rates = Vec::new();
-    for (name, scenario) in [("log-only", LOG_ONLY), ("whole-cluster", WHOLE_CLUSTER)] {
-        let (events, seconds) = if options.no_measure {
-            from_benchmark(name)?
-        } else {
-            measure(setup, name, scenario, if options.quick { 1 } else { RUNS })?
-        };
-        let rate = events as f64 / seconds;
-        table.row([name.to_owned(), events.to_string(), format!("{rate:.0}")]);
-        bars.push((format!("Tepui, {name}"), rate));
-        rates.push((name, rate, scenario));
+    let mut table = Table::new(&["simulation", "events a second"]);
+    let scenarios = [
+        (
+            "whole-cluster",
+            "a whole cluster with 100 agents",
+            WHOLE_CLUSTER,
+        ),
+        ("log-only", "only the masters' log", LOG_ONLY),
+    ];
+    let runs = if options.quick { 1 } else { RUNS };
+    for (name, description, scenario) in scenarios {
+        let (events, seconds) = measure(setup, name, scenario, runs)?;
+        let rate = rounded(events as f64 / seconds);
+        if table.is_empty() {
+            report.result(format!(
+                "One core simulates {description} at {rate} events a second."
+            ));
+        }
+        table.row([description, &rate]);
     }
-    bars.extend(PEERS.iter().map(|(name, rate)| ((*name).to_owned(), *rate)));
+    for (name, rate) in PEERS {
+        table.row([*name, &rounded(*rate)]);
+    }
     report.table(table);
-    report.bars(
-        "speed",
-        "Simulated events on one core",
-        "events per second",
-        bars,
-    );
-    for (name, rate, scenario) in rates {
-        let cost_ns = 1e9 / rate;
-        report.text(format!(
-            "In the {name} run, an event costs {cost_ns:.0} ns, including all the work that it \
-             causes."
-        ));
-        if options.perf {
+    if options.perf {
+        for (name, description, scenario) in scenarios {
+            report.text(format!("The profile of {description}:"));
             explain(setup, name, scenario, &mut report)?;
         }
     }
+    report.method(format!(
+        "Each of Tepui's figures is the median of {runs} runs of one seed, by CPU time and with \
+         all checks enabled. The public simulators madsim and turmoil count messages or events of \
+         tokio programs."
+    ));
     report.write(setup, "speed")
 }
 
@@ -99,15 +94,6 @@ fn measure(setup: &Setup, name: &str, scenario: &str, runs: usize) -> Result<(u6
     times.sort_unstable();
     let events = events.ok_or_else(|| Error(format!("{name}: the result has no `events`")))?;
     Ok((events, times[runs / 2].as_secs_f64()))
-}
-
-fn from_benchmark(name: &str) -> Result<(u64, f64), Error> {
-    let id = format!("sim_speed/{name}");
-    let found = estimates(&target_directory().join("criterion"), &id).map_err(Error)?;
-    let result = found
-        .first()
-        .and_then(|one| Some((one.elements?, one.median_ns / 1e9)));
-    result.ok_or_else(|| Error(format!("no results of {id}: run the benchmark first")))
 }
 
 /// The range of seeds whose simulation runs are profiled.

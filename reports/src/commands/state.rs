@@ -1,11 +1,12 @@
 //! Measures how long it takes to read the state of a large cluster.
 
-use super::{Error, Figures, MESOS_ISOLATION};
+use super::{Error, Figures, SIMULATED};
+use crate::units::{bytes, count, ms};
 use crate::{Report, Setup};
 use clap::Args;
 use serde::Deserialize;
 use std::collections::BTreeMap;
-use tepui_render::Table;
+use tepui_render::{Cell, Table};
 
 /// How large the cluster is.
 #[derive(Args, Debug)]
@@ -86,128 +87,73 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     };
     let small = measure(&small, setup)?;
     let large = measure(options, setup)?;
-    let isolation = format!("Tepui: none, its tasks are simulated. {MESOS_ISOLATION}");
-    let mut report = Report::new("State of a large cluster", &isolation);
-    report.text(format!(
-        "One master runs as a real process. {} simulated agents re-register with {} tasks in \
-         total, as after an election, and {} schedulers subscribe over HTTP. A client reads the \
-         whole response of `GET /state` {} times in sequence, each time on a new connection. \
-         Another client makes small calls that the master's state machine handles (`GET_WEIGHTS`), \
-         first while the master is idle and then during the reads. The table also has the cluster \
-         size at which Mesos 1.12.0 was measured, on the same kind of machine. Mesos handles no \
-         other request while it writes its state.",
-        options.agents, options.tasks, options.schedulers, options.reads
+    let mut report = Report::new("State of a large cluster", SIMULATED);
+    report.result(format!(
+        "With {} agents and {} tasks, a master needs {} of memory, and returns its whole state of \
+         {} in {}.",
+        count(options.agents),
+        count(options.tasks),
+        bytes(large.master_bytes as f64),
+        bytes(large.state_bytes as f64),
+        ms(large.state.p50_ms)
     ));
-    reads(options, &small, &large, &mut report);
-    meanwhile(&large, &mut report);
-    memory(&large, &mut report);
-    pages(&large.pages, &mut report);
+    times(&large, &mut report);
+    report.text(format!(
+        "Each agent costs the master {}, each scheduler {}, and each task {}. In Mesos 1.12.0 a \
+         task cost {}. With {} tasks, `GET /state` takes {} for {}. Mesos took {} for {} of \
+         completed tasks, and handled no other request meanwhile.",
+        bytes(large.bytes_per_agent as f64),
+        bytes(large.bytes_per_scheduler as f64),
+        bytes(large.bytes_per_task as f64),
+        bytes(MESOS_BYTES_PER_TASK as f64),
+        count(MESOS_TASKS),
+        ms(small.state.p50_ms),
+        bytes(small.state_bytes as f64),
+        ms(MESOS_STATE_P50_MS),
+        bytes(MESOS_STATE_BYTES as f64)
+    ));
+    report.method(format!(
+        "The master is a real process, with simulated agents and {} schedulers. The state is read \
+         {} times. A small call is `GET_WEIGHTS`, which the master's state machine handles. While \
+         the web UI is measured, 1,000 tasks change a second and 50 other pages are open. Its \
+         first page after a pause takes {}, because the master copies the state for it.",
+        count(options.schedulers),
+        options.reads,
+        ms(large.pages.first_ms)
+    ));
     report.write(setup, "state")
 }
 
-fn reads(options: &Options, small: &Measured, large: &Measured, report: &mut Report) {
-    let mut table = Table::new(&["`GET /state`", "bytes", "p50 ms", "p99 ms", "MB/s at p50"]);
-    let mut row = |name: String, bytes: u64, p50: f64, p99: Option<f64>| {
-        table.row([
-            name,
-            bytes.to_string(),
-            format!("{p50:.2}"),
-            p99.map_or_else(String::new, |p99| format!("{p99:.2}")),
-            format!("{:.0}", bytes as f64 / 1e3 / p50),
-        ]);
-    };
-    let tasks = MESOS_TASKS;
-    let state = MESOS_STATE_BYTES;
-    let name = format!("Mesos, {tasks} completed tasks");
-    row(name, state, MESOS_STATE_P50_MS, None);
-    for (tasks, measured) in [(tasks, small), (options.tasks, large)] {
-        let state = &measured.state;
-        let name = format!("Tepui, {tasks} running tasks");
-        row(name, measured.state_bytes, state.p50_ms, Some(state.p99_ms));
-    }
-    report.table(table);
-}
-
-fn row_of_calls(name: &str, figures: &Figures) -> [String; 4] {
-    let times = [figures.p50_ms, figures.p99_ms, figures.max_ms];
-    let [p50, p99, max] = times.map(|ms| format!("{ms:.2}"));
-    [name.to_owned(), p50, p99, max]
-}
-
-fn meanwhile(measured: &Measured, report: &mut Report) {
-    let mut table = Table::new(&["small calls, ms", "p50", "p99", "longest"]);
-    let rows = [
-        ("idle", &measured.calls_idle),
-        ("while the state is read", &measured.calls_during_state),
+fn times(measured: &Measured, report: &mut Report) {
+    let Pages { pages, .. } = &measured.pages;
+    let mut rows = vec![
+        ("`GET /state`", &measured.state),
+        ("a small call, idle", &measured.calls_idle),
+        (
+            "a small call, while the state is read",
+            &measured.calls_during_state,
+        ),
+        (
+            "a small call, while tasks change",
+            &measured.pages.calls_idle,
+        ),
+        (
+            "a small call, while pages are read too",
+            &measured.pages.calls_during_pages,
+        ),
     ];
-    let mut bars = Vec::new();
+    let slowest = pages.values().max_by(|a, b| a.p50_ms.total_cmp(&b.p50_ms));
+    rows.extend(slowest.map(|figures| ("the slowest page of the web UI", figures)));
+    let mut table = Table::new(&["request", "median", "p99"]);
     for (name, figures) in rows {
-        table.row(row_of_calls(name, figures));
-        bars.push((format!("small calls, {name}, p50"), figures.p50_ms));
-        bars.push((format!("small calls, {name}, p99"), figures.p99_ms));
-    }
-    bars.push(("GET /state, p50".to_owned(), measured.state.p50_ms));
-    bars.push(("GET /state, p99".to_owned(), measured.state.p99_ms));
-    report.table(table);
-    report.bars(
-        "state",
-        "Reading the state, and what others wait meanwhile",
-        "ms",
-        bars,
-    );
-}
-
-fn pages(measured: &Pages, report: &mut Report) {
-    report.text(format!(
-        "The next tables measure the web UI of the same master, while 1000 tasks change per second \
-         and 50 other pages are open. The first page after a pause takes {:.0} ms, because the \
-         master copies the state for it.",
-        measured.first_ms
-    ));
-    let mut table = Table::new(&["pages, ms", "p50", "p99", "longest"]);
-    for (name, figures) in &measured.pages {
-        table.row([
-            name.clone(),
-            format!("{:.1}", figures.p50_ms),
-            format!("{:.1}", figures.p99_ms),
-            format!("{:.1}", figures.max_ms),
-        ]);
+        table.row([name, &ms(figures.p50_ms), &ms(figures.p99_ms)]);
     }
     report.table(table);
-    let mut table = Table::new(&["small calls meanwhile, ms", "p50", "p99", "longest"]);
-    let rows = [
-        ("without pages", &measured.calls_idle),
-        ("while pages are read", &measured.calls_during_pages),
-    ];
-    for (name, figures) in rows {
-        table.row(row_of_calls(name, figures));
+    let mut data = Table::new(&["page", "p50 ms", "p99 ms", "longest ms"]);
+    for (name, figures) in pages {
+        let times = [figures.p50_ms, figures.p99_ms, figures.max_ms];
+        let times = times.map(|time| Cell::number(time, 1));
+        data.row([Cell::from(name.as_str())].into_iter().chain(times));
     }
-    report.table(table);
-}
-
-fn memory(measured: &Measured, report: &mut Report) {
-    let mut table = Table::new(&["memory of the master, bytes", "Tepui", "Mesos"]);
-    let rows = [
-        (
-            "each agent, with its connection",
-            measured.bytes_per_agent,
-            None,
-        ),
-        (
-            "each task",
-            measured.bytes_per_task,
-            Some(MESOS_BYTES_PER_TASK),
-        ),
-        (
-            "each subscribed scheduler",
-            measured.bytes_per_scheduler,
-            None,
-        ),
-        ("total, after the reads", measured.master_bytes, None),
-    ];
-    for (name, bytes, mesos) in rows {
-        let mesos = mesos.map_or_else(String::new, |bytes| bytes.to_string());
-        table.row([name.to_owned(), bytes.to_string(), mesos]);
-    }
-    report.table(table);
+    report.data("state-pages", data);
 }

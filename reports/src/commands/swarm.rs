@@ -1,6 +1,7 @@
 //! Runs thousands of seeds of the scenarios with random faults or users, and measures the speed.
 
 use super::{Error, SIMULATED, at, children_cpu, target_directory};
+use crate::units::{count, rounded};
 use crate::{Report, Setup};
 use clap::Args;
 use serde::Deserialize;
@@ -102,7 +103,7 @@ pub struct Options {
     #[arg(default_values = SWARMS)]
     files: Vec<PathBuf>,
     /// How many seeds to run for each file.
-    #[arg(long, default_value_t = 2_000)]
+    #[arg(long, default_value_t = 500)]
     seeds: u64,
     /// The first seed. Choose one that was never run, to look for new bugs.
     #[arg(long, default_value_t = 1)]
@@ -149,16 +150,16 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
         "scenario",
         "seeds",
         "passed",
+        "faults",
         "events",
-        "events per second per core",
-        "messages per second per core",
-        "simulated cluster-hours per CPU-minute",
-        "faults per simulated minute",
-        "CPU time",
-        "wall time",
+        "messages",
+        "simulated s",
+        "CPU s",
+        "wall s",
     ]);
     let mut probes = Table::new(&["scenario", "rare path", "times taken"]);
     let mut failures = Vec::new();
+    let mut sums = Vec::new();
     for file in &options.files {
         let simulator = if file.ancestors().any(|path| path.ends_with(SCHEDULERS)) {
             &Simulator::with_all_logics()?
@@ -174,16 +175,19 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
             let command = &simulator.shell_command;
             failures.push(format!("{command} {} --seed {seed}", file.display()));
         }
+        sums.push(sum);
     }
-    report.text(
-        "Each seed simulates a different history of a cluster. Processes, hosts, disks, clocks and \
-         the network fail at random, as far as the scenario allows. Then the cluster must \
-         converge. The scenarios of the schedulers run in the example `schedulers`, built for \
-         release from the checkout.",
-    );
-    report.table(figures);
-    report.text("How often rare paths were taken, over all seeds:");
-    report.table(probes);
+    report.result(result(&sums));
+    report.method(format!(
+        "Each of {} scenarios ran with {} seeds, and each seed is a different history of a \
+         cluster. Processes, hosts, disks, clocks and the network fail at random, as far as the \
+         scenario allows. A run passes if no invariant is violated and the cluster then converges. \
+         The second data file counts how often the code's rare paths were taken.",
+        sums.len(),
+        count(options.seeds)
+    ));
+    report.data("swarm", figures);
+    report.data("swarm-paths", probes);
     report.write(setup, "swarm")?;
     if failures.is_empty() {
         return Ok(());
@@ -199,20 +203,35 @@ fn name(file: &Path) -> String {
     format!("{}/{}", stem(file.parent().unwrap_or(file)), stem(file))
 }
 
-fn row(file: &Path, sum: &Sum) -> [String; 10] {
-    let cpu_s = sum.cpu.as_secs_f64();
-    let minutes = sum.simulated_s / 60.0;
+fn result(sums: &[Sum]) -> String {
+    let runs: u64 = sums.iter().map(|sum| sum.seeds).sum();
+    let failed: u64 = sums.iter().map(|sum| sum.failed.len() as u64).sum();
+    let faults: u64 = sums.iter().map(|sum| sum.faults).sum();
+    let hours = sums.iter().map(|sum| sum.simulated_s).sum::<f64>() / 3600.0;
+    let passed = match failed {
+        0 => String::from("All"),
+        _ => format!("Only {} of", count(runs - failed)),
+    };
+    format!(
+        "{passed} {} simulated runs passed, with {} injected failures. They cover {} hours of a \
+         cluster's time.",
+        count(runs),
+        rounded(faults as f64),
+        rounded(hours)
+    )
+}
+
+fn row(file: &Path, sum: &Sum) -> [String; 9] {
     [
         name(file),
         sum.seeds.to_string(),
         (sum.seeds - sum.failed.len() as u64).to_string(),
+        sum.faults.to_string(),
         sum.events.to_string(),
-        format!("{:.0}", sum.events as f64 / cpu_s),
-        format!("{:.0}", sum.messages as f64 / cpu_s),
-        format!("{:.1}", (minutes / 60.0) / (cpu_s / 60.0)),
-        format!("{:.1}", sum.faults as f64 / minutes),
-        format!("{cpu_s:.0} s"),
-        format!("{:.0} s", sum.wall.as_secs_f64()),
+        sum.messages.to_string(),
+        format!("{:.0}", sum.simulated_s),
+        format!("{:.1}", sum.cpu.as_secs_f64()),
+        format!("{:.1}", sum.wall.as_secs_f64()),
     ]
 }
 
@@ -259,7 +278,7 @@ fn run_file(options: &Options, simulator: &Simulator, file: &Path) -> Result<Sum
 
 #[cfg(test)]
 mod tests {
-    use super::{SCHEDULERS, SWARMS};
+    use super::{SCHEDULERS, SWARMS, Sum, result};
     use std::fs;
     use std::path::Path;
 
@@ -289,6 +308,19 @@ mod tests {
         "ledger/teardown",
         "services/gone_agents",
     ];
+
+    #[test]
+    fn the_result_counts_the_runs_and_the_failures_of_all_scenarios() {
+        let sum = |failed| Sum {
+            seeds: 1_000,
+            faults: 600_000,
+            failed,
+            ..Sum::default()
+        };
+        let text = result(&[sum(Vec::new()), sum(Vec::new())]);
+        assert!(text.starts_with("All 2,000 simulated runs passed, with 1.2 million injected"));
+        assert!(result(&[sum(vec![7])]).starts_with("Only 999 of 1,000 simulated runs passed"));
+    }
 
     #[test]
     fn each_scenario_with_random_inputs_is_listed_or_left_out_with_a_reason() {

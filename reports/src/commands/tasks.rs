@@ -1,6 +1,7 @@
 //! Measures how fast one master launches tasks while millions of them run.
 
 use super::{Error, SIMULATED};
+use crate::units::{bytes, count, rounded, seconds};
 use crate::{Report, Setup};
 use clap::Args;
 use serde::Deserialize;
@@ -46,9 +47,6 @@ enum Recording {
 #[derive(Deserialize)]
 struct Cpu {
     master: f64,
-    scheduler: f64,
-    agents: f64,
-    others: f64,
 }
 
 #[derive(Deserialize)]
@@ -60,10 +58,8 @@ struct Point {
 /// How many seconds Nomad took in its "two million container challenge" (HashiCorp, 2020). The next
 /// constants are that test's numbers of tasks and agents.
 const NOMAD_SECONDS: f64 = 22.0 * 60.0 + 14.0;
-const NOMAD_TASKS: f64 = 2_000_000.0;
+const NOMAD_TASKS: u32 = 2_000_000;
 const NOMAD_AGENTS: u32 = 6_100;
-
-const GIB: f64 = (1_u64 << 30) as f64;
 
 /// Measures and writes `tasks.md`.
 ///
@@ -76,77 +72,65 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     let size = options.recording_size.as_str();
     let measured: Measured = setup.measure_with(&[("TEPUI_RECORDING_SIZE", size)], &arguments)?;
     let mut report = Report::new("Millions of tasks on one master", SIMULATED);
-    report.text(format!(
-        "One master, a real process, launches {} tasks on {} agents, and all of them run in the \
-         end. The time is from the first ACCEPT until the last task's `TASK_RUNNING` is \
-         acknowledged. One scheduler uses the v1 HTTP API in protobuf. Each ACCEPT launches 40 \
-         tasks, and each status update is acknowledged in a call of its own. The agents are \
-         simulated by one process: they speak the real agents' protocol over loopback, but start \
-         no containers, and report each task as running at once. Everything shares the cores of \
-         one host.",
-        measured.tasks, measured.agents
+    report.result(format!(
+        "One master launches {} tasks on {} simulated agents in {}, and needs {} of memory.",
+        count(measured.tasks),
+        count(measured.agents),
+        seconds(measured.seconds),
+        bytes(measured.bytes_peak as f64)
     ));
+    report.table(table(&measured));
+    costs(&measured, &mut report);
+    rates(&measured.progress, &mut report);
     let recorded = match measured.recording {
         Some(Recording::Complete) => "Its flight recorder recorded the whole run",
         Some(Recording::Partial) => "Its recording lacks a part of the run",
         Some(Recording::Off) => "Its flight recorder recorded nothing",
         None => "This release does not report how much its flight recorder recorded",
     };
-    report.text(format!(
-        "The master ran with `--recording_size={size}`. {recorded}."
+    report.method(format!(
+        "The master is a real process, with `--recording_size={size}`. {recorded}. The agents \
+         speak the real protocol, but start no containers. One scheduler launches 40 tasks with \
+         each ACCEPT, and acknowledges each update in a call of its own. The time ends with the \
+         last acknowledgement. Everything shares the cores of one host."
     ));
-    results(&measured, &mut report);
-    costs(&measured, &mut report);
-    rates(&measured.progress, &mut report);
+    report.method(
+        "Nomad's figures are those that HashiCorp published for its Two Million Container \
+         Challenge, with real containers and hosts. The two times are not directly comparable: \
+         they show how much of such a run the control plane needs.",
+    );
     report.write(setup, "tasks")
 }
 
-fn results(measured: &Measured, report: &mut Report) {
-    let mut table = Table::new(&["", "agents", "tasks", "seconds", "tasks/s", "master, GiB"]);
-    let tasks = f64::from(measured.tasks);
-    table.row([
-        "Tepui, control plane only".to_owned(),
-        measured.agents.to_string(),
-        measured.tasks.to_string(),
-        format!("{:.0}", measured.seconds),
-        format!("{:.0}", tasks / measured.seconds),
-        format!("{:.2}", measured.bytes_peak as f64 / GIB),
-    ]);
-    table.row([
-        "Nomad, with real containers".to_owned(),
-        NOMAD_AGENTS.to_string(),
-        format!("{NOMAD_TASKS:.0}"),
-        format!("{NOMAD_SECONDS:.0}"),
-        format!("{:.0}", NOMAD_TASKS / NOMAD_SECONDS),
-        String::new(),
-    ]);
-    report.table(table);
-    report.text(
-        "HashiCorp's run started real containers on 6,100 hosts, with the servers on hosts of \
-         their own. This report measures only the control plane, so the two times are not directly \
-         comparable: they show how much of such a run the control plane needs.",
+fn table(measured: &Measured) -> Table {
+    let mut table = Table::new(&["system", "agents", "tasks", "time", "tasks a second"]);
+    let mut row = |name: &str, agents: u32, tasks: u32, time: f64| {
+        let rate = rounded(f64::from(tasks) / time);
+        table.row([name, &count(agents), &count(tasks), &seconds(time), &rate]);
+    };
+    row(
+        "Tepui, control plane only",
+        measured.agents,
+        measured.tasks,
+        measured.seconds,
     );
+    row(
+        "Nomad, with real containers",
+        NOMAD_AGENTS,
+        NOMAD_TASKS,
+        NOMAD_SECONDS,
+    );
+    table
 }
 
 fn costs(measured: &Measured, report: &mut Report) {
     let tasks = f64::from(measured.tasks);
-    let mut table = Table::new(&["CPU time", "seconds", "microseconds for each task"]);
-    for (name, seconds) in [
-        ("master", measured.cpu.master),
-        ("scheduler", measured.cpu.scheduler),
-        ("simulated agents", measured.cpu.agents),
-        ("other processes of the host", measured.cpu.others),
-    ] {
-        let each = format!("{:.1}", seconds * 1e6 / tasks);
-        table.row([name.to_owned(), format!("{seconds:.0}"), each]);
-    }
-    report.table(table);
     let grown = measured.bytes_peak.saturating_sub(measured.bytes_before);
-    report.text(format!(
-        "The master uses {:.0} MiB with all agents and no tasks, and {:.0} more bytes for each \
-         task.",
-        measured.bytes_before as f64 / f64::from(1 << 20),
-        grown as f64 / tasks
+    report.result(format!(
+        "Without tasks it needs {}. Each task costs it {}, and {} of CPU time.",
+        bytes(measured.bytes_before as f64),
+        bytes(grown as f64 / tasks),
+        seconds(measured.cpu.master / tasks)
     ));
 }
 

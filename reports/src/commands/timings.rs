@@ -2,6 +2,7 @@
 //! timings.
 
 use super::{Error, at};
+use crate::units::ms;
 use crate::{Report, Setup};
 use clap::Args;
 use serde_json::Value;
@@ -32,29 +33,12 @@ const APART: Duration = Duration::from_millis(1_170);
 
 /// Why simulated and real timings differ. The simulator's times are the defaults of its
 /// `HostConfig` and `NetworkConfig`.
-const REASONS: [&str; 4] = [
-    "Launch: the simulator gives every launch a fixed 12 ms on its host (10 for the container, 2 \
-     for the process), and each message 0.2 to 2 ms on the network. Computation takes no simulated \
-     time, and launches never slow each other down. A real agent creates the sandbox, starts a \
-     supervisor, records the container, and waits until the program runs. Most of a real launch is \
-     the start of the container, between TASK_STARTING and TASK_RUNNING in the agent's log. This \
-     work needs a core, so it takes longer on a busy host and when many tasks start at once. On a \
-     fast, idle host it can take less than the simulator assumes: here the messages cross no wire, \
-     and tasks have no isolation.",
-    "Failover and re-registration in `crash` and `rolling_restart`: the connections break at \
-     once, so no node waits for a timeout. On an idle host, most of the time is random waits, by \
-     the same code on both sides: up to 40 ms until a follower asks for votes, and up to 100 ms \
-     between the first attempts of an agent or a scheduler to find the leader. An attempt that \
-     comes before the election, or goes to the dead master, costs another wait. So single \
-     failovers can differ tenfold, and the two medians by a quarter, through chance alone.",
-    "The simulator also does not model some real work after a crash: the kernel tears down the \
-     process before it closes its sockets, and all other nodes then connect, handle messages and \
-     write their logs at once, on the cores of one host. A later election makes more attempts \
-     fail, so a few ms of such work can add a whole wait.",
-    "The other faults do not break connections immediately, so failover and re-registration mostly \
-     wait for timeouts, which depend little on the host. The election timeout is drawn from 900 to \
-     1,800 ms on both sides, so these medians vary between runs too.",
-];
+const REASONS: &str = "A simulated launch takes a fixed 12 ms on its host, and each message 0.2 to \
+    2 ms. Computation takes no simulated time, so a real launch is slower on a busy host, and can \
+    be faster on an idle one without isolation, as here. In `crash` and `rolling_restart`, \
+    connections break at once, and most of a failover is random waits: single ones can differ \
+    tenfold, and the medians by a quarter. The other faults wait for an election timeout of 0.9 to \
+    1.8 s.";
 
 /// The flags of the `timings` report.
 #[derive(Args, Debug)]
@@ -72,15 +56,15 @@ pub struct Options {
 /// # Errors
 /// If a run did not pass.
 pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
-    let tolerance = format!("within {TOLERANCE_PERCENT} %");
-    let mut table = Table::new(&[
+    let mut table = Table::new(&[&["simulated, real"][..], &TIMINGS].concat());
+    let mut data = Table::new(&[
         "scenario",
         "timing",
-        "simulated",
-        "real",
+        "simulated ms",
+        "middle half",
+        "real ms",
+        "middle half of real",
         "real samples",
-        "difference",
-        tolerance.as_str(),
     ]);
     let is_wanted = |name: &&str| options.only.is_empty() || options.only.iter().any(|n| n == name);
     let names = SCENARIOS.into_iter().filter(is_wanted);
@@ -98,41 +82,50 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
             .map(|runs| runs.join().expect("no run panics"));
         ended.collect::<Result<Vec<_>, _>>()
     })?;
-    for (name, runs) in names.zip(all) {
-        for timing in TIMINGS {
+    let mut accurate = [0; TIMINGS.len()];
+    for (name, runs) in names.clone().zip(all) {
+        let mut row = vec![format!("`{name}`")];
+        for (index, timing) in TIMINGS.into_iter().enumerate() {
             let none = || Error(format!("{name} has no sample of {timing}"));
             let sides = ["simulated", "real"].map(|side| samples(&runs, side, timing));
             let [simulated, real] = sides.each_ref().map(|side| median(side).ok_or_else(none));
             let simulated = simulated?;
             let real = real?;
             let percent = 100.0 * (simulated - real) / real;
-            let is_within = percent.abs() <= TOLERANCE_PERCENT;
-            table.row([
+            if percent.abs() <= TOLERANCE_PERCENT {
+                accurate[index] += 1;
+            }
+            row.push(format!("{}, {}", ms(simulated), ms(real)));
+            data.row([
                 name.to_owned(),
                 timing.to_owned(),
-                format!("{simulated:.1} ({})", middle_half(&sides[0])),
-                format!("{real:.1} ({})", middle_half(&sides[1])),
+                format!("{simulated:.1}"),
+                middle_half(&sides[0]),
+                format!("{real:.1}"),
+                middle_half(&sides[1]),
                 sides[1].len().to_string(),
-                format!("{percent:+.0} %"),
-                if is_within { "yes" } else { "no" }.to_owned(),
             ]);
         }
+        table.row(row);
     }
     let isolation = "none: tasks only sleep, and each node has a network namespace";
     let mut report = Report::new("Simulated and real timings", isolation);
-    report.text(format!(
-        "The scenarios in `reports/timings`, each with the seeds 1 to {}, in the simulator and on \
-         real processes of one host (`tepui sim run --real`), where the scenarios run side by \
-         side. Medians in ms, and in brackets the range of the middle half of the samples. \
-         Failover is the time from the leader's fault to its successor's first offer, \
-         re-registration from that fault to each agent's return, and launch from an accepted \
-         offer to TASK_RUNNING.",
-        options.seeds
+    let [failover, reregistration, launch] = accurate;
+    report.result(format!(
+        "The simulated failover is within {TOLERANCE_PERCENT} % of the real one in {failover} of {} \
+         scenarios, re-registration in {reregistration}, and the launch of a task in {launch}.",
+        names.count()
     ));
     report.table(table);
-    for reason in REASONS {
-        report.text(reason);
-    }
+    report.method(format!(
+        "The scenarios in `reports/timings` run with {} seeds, in the simulator and on real \
+         processes (`tepui sim run --real`). The figures are medians. Failover lasts from the \
+         leader's fault to its successor's first offer, re-registration from that fault to each \
+         agent's return, and a launch from ACCEPT to `TASK_RUNNING`.",
+        options.seeds
+    ));
+    report.method(REASONS);
+    report.data("timings", data);
     report.write(setup, "timings")
 }
 

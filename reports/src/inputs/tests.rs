@@ -1,5 +1,4 @@
 use super::*;
-use crate::catalog::Requirement::Script;
 
 const BUG: &str = "a bug";
 const PATCH: &str = "sim/mutants/a.patch";
@@ -88,8 +87,8 @@ fn the_code_and_the_own_inputs_of_each_report_exist_and_count() {
     for report in catalog::known() {
         let module = format!("{COMMANDS}/{}", catalog::module(report.name));
         let mut code = vec![format!("{module}.rs"), format!("{module}/mod.rs")];
-        if let [Script(script)] = report.requires {
-            code = vec![String::from(*script)];
+        if let Some(script) = report.script {
+            code = vec![String::from(script.path)];
         }
         let inputs = Inputs::of_report(&root(), report.name);
         let counts = |file: &String| root().join(file).is_file() && inputs.contains(file);

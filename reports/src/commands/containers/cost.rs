@@ -1,10 +1,11 @@
-//! Compares the CPU time that the agents of two binaries need for a task.
+//! Measures the CPU time that an agent needs for a task, optionally beside that of another binary.
 
 use super::idle::stat_numbers;
 use super::launches;
 use crate::commands::driver::{Driver, Work, describe_isolation};
 use crate::commands::{Error, at, children_cpu};
 use crate::setup::version_of;
+use crate::units::{count, ms};
 use crate::{Report, Setup};
 use clap::Args;
 use serde_json::json;
@@ -16,7 +17,7 @@ use std::time::Duration;
 use tepui_render::Table;
 
 /// The environment variable with the path of the binary to compare with.
-pub const BASELINE_VARIABLE: &str = "TEPUI_FORMER";
+const BASELINE_VARIABLE: &str = "TEPUI_FORMER";
 
 const PROGRAM: &str = "/bin/true";
 
@@ -35,14 +36,14 @@ const KERNEL: u32 = 2;
 pub struct Options {
     /// The `tepui` to compare with, built with the same profile.
     #[arg(long, alias = "former", env = BASELINE_VARIABLE)]
-    baseline: PathBuf,
+    baseline: Option<PathBuf>,
     /// How many tasks each run has.
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..))]
     tasks: u32,
     /// How many runs to measure for each binary. There are this many runs with concurrent launches,
     /// and as many with sequential launches.
-    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
-    pairs: u32,
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
+    runs: u32,
 }
 
 /// The CPU time for one task, in ms.
@@ -71,44 +72,67 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     if !nix::unistd::geteuid().is_root() {
         return Err(Error(String::from("only root can isolate containers")));
     }
-    let baseline = at(options.baseline.display(), options.baseline.canonicalize())?;
-    let binaries = [baseline.as_path(), setup.tepui()?];
-    let isolation = isolation_of(binaries[1])?;
-    if isolation != isolation_of(binaries[0])? {
-        return Err(Error(String::from(
-            "the binaries isolate tasks differently",
-        )));
-    }
-    let mut report = Report::new("The cost of a launch", &isolation);
-    report.text(format!(
-        "The CPU time for one task that runs `{PROGRAM}` as `nobody`, in user space and in the \
-         kernel, from the launch to the removal of its container. Each run has a new cluster and \
-         {} tasks. The binaries take turns, {} times; the figures are medians. The baseline binary \
-         is `{}`. The figures include the program: running it without Tepui takes {:.2} ms here.",
-        options.tasks,
-        options.pairs,
-        version_of(&baseline),
-        program_alone(options.tasks)?,
-    ));
-    for (name, together) in [("at most 64 at a time", true), ("one at a time", false)] {
-        let mut pairs = Vec::new();
-        for pair in 0..options.pairs {
-            // Alternate the order, so that each binary runs first in half of the pairs.
-            let first = pair as usize % 2;
-            let mut costs = Vec::new();
-            for binary in [binaries[first], binaries[1 - first]] {
-                costs.push(measure(binary, options.tasks, together)?);
-            }
-            pairs.push([costs[first], costs[1 - first]]);
+    let mut binaries = vec![setup.tepui()?.to_owned()];
+    let isolation = isolation_of(&binaries[0])?;
+    if let Some(baseline) = &options.baseline {
+        let baseline = at(baseline.display(), baseline.canonicalize())?;
+        if isolation != isolation_of(&baseline)? {
+            return Err(Error(String::from(
+                "the binaries isolate tasks differently",
+            )));
         }
-        report.table(table(name, &pairs));
+        binaries.push(baseline);
     }
-    report.text(
-        "The kernel's threads finish some work later, such as writing files and freeing cgroups. \
-         Their time is that of the whole host, so it is too high if the host is busy. The master \
-         is not counted, nor the deletion of the sandbox, which the agent keeps for days.",
-    );
+    let together = measure_in_turns(options, &binaries, true)?;
+    let single = measure_in_turns(options, &binaries, false)?;
+    let mut report = Report::new("The cost of a launch", &isolation);
+    report.result(format!(
+        "An isolated task costs its host {} of CPU time, of which the program itself needs {}.",
+        ms(median(&together[0], Cost::total)),
+        ms(program_alone(options.tasks)?)
+    ));
+    let mut header = vec!["CPU time for a task", "64 at a time", "one at a time"];
+    let mut columns = vec![&together[0], &single[0]];
+    report.method(format!(
+        "Each task runs `{PROGRAM}`, and is counted from its launch to the removal of its \
+         container. The figures are medians of {} runs, each with a new cluster and {} tasks. The \
+         kernel's threads finish some work later, and their time is that of the whole host. The \
+         master is not counted, nor the deletion of the sandbox.",
+        options.runs,
+        count(options.tasks)
+    ));
+    if let Some(baseline) = binaries.get(1) {
+        header.extend(["baseline, 64 at a time", "baseline, one at a time"]);
+        columns.extend([&together[1], &single[1]]);
+        let version = version_of(baseline);
+        report.method(format!(
+            "The baseline is `{version}`. The binaries take turns."
+        ));
+    }
+    let mut table = Table::new(&header);
+    for (name, part) in PARTS {
+        let figures = columns.iter().map(|costs| ms(median(costs, part)));
+        table.row([name.to_owned()].into_iter().chain(figures));
+    }
+    report.table(table);
     report.write(setup, "launch-cost")
+}
+
+/// The costs of all runs, for each binary.
+fn measure_in_turns(
+    options: &Options,
+    binaries: &[PathBuf],
+    together: bool,
+) -> Result<Vec<Vec<Cost>>, Error> {
+    let mut costs = vec![Vec::new(); binaries.len()];
+    for run in 0..options.runs as usize {
+        for turn in 0..binaries.len() {
+            // Rotate the order, so that no binary always runs first.
+            let index = (run + turn) % binaries.len();
+            costs[index].push(measure(&binaries[index], options.tasks, together)?);
+        }
+    }
+    Ok(costs)
 }
 
 fn isolation_of(binary: &Path) -> Result<String, Error> {
@@ -116,38 +140,23 @@ fn isolation_of(binary: &Path) -> Result<String, Error> {
     describe_isolation(&Driver::start(binary, directory.path())?)
 }
 
-fn table(name: &str, pairs: &[[Cost; 2]]) -> Table {
-    let title = format!("{name}, ms for a task");
-    let mut table = Table::new(&[&title, "baseline", "measured", "ratio", "lowest", "highest"]);
-    let mut row = |name: &str, part: fn(&Cost) -> f64| {
-        let sorted = |of: &dyn Fn(f64, f64) -> f64| {
-            let mut all: Vec<f64> = pairs
-                .iter()
-                .map(|[old, new]| of(part(old), part(new)))
-                .collect();
-            all.sort_by(f64::total_cmp);
-            all
-        };
-        let median = |all: &[f64]| (all[all.len() / 2] + all[(all.len() - 1) / 2]) / 2.0;
-        let ratios = sorted(&|old, new| new / old);
-        let figures = [
-            median(&sorted(&|old, _| old)),
-            median(&sorted(&|_, new| new)),
-            median(&ratios),
-            ratios[0],
-            ratios[ratios.len() - 1],
-        ];
-        let figures = figures.map(|figure| format!("{figure:.2}"));
-        table.row([name.to_owned()].into_iter().chain(figures));
-    };
-    row("the agent", |cost| cost.agent);
-    row("its watchdog and launcher", |cost| cost.resident);
-    row("the container's processes", |cost| cost.container);
-    row("total", Cost::total);
-    row("with the kernel's threads", |cost| {
+/// The name of a row, and its value in a run.
+type Part = (&'static str, fn(&Cost) -> f64);
+
+const PARTS: [Part; 5] = [
+    ("the agent", |cost| cost.agent),
+    ("its watchdog and launcher", |cost| cost.resident),
+    ("the container's processes", |cost| cost.container),
+    ("total", Cost::total),
+    ("with the kernel's threads", |cost| {
         cost.total() + cost.kernel
-    });
-    table
+    }),
+];
+
+fn median(costs: &[Cost], part: fn(&Cost) -> f64) -> f64 {
+    let mut all = Vec::from_iter(costs.iter().map(part));
+    all.sort_by(f64::total_cmp);
+    all[all.len() / 2].midpoint(all[(all.len() - 1) / 2])
 }
 
 /// Starts a new cluster from `binary`, and measures the CPU time of running tasks on it.

@@ -9,7 +9,8 @@ pub(super) use idle::stat_numbers;
 pub use neighbours::answer;
 
 use super::driver::{Driver, Work, describe_isolation};
-use super::{Error, LAUNCH_OR_CONTAINERS, MESOS_IDLE_LAUNCH_MS};
+use super::{Error, MESOS_IDLE_LAUNCH_MS};
+use crate::units::{bytes, count, ms, rounded};
 use crate::{Report, Setup};
 use clap::Args;
 use std::time::Duration;
@@ -56,7 +57,6 @@ impl Figures {
     }
 
     fn row(&self, name: &str) -> [String; 4] {
-        let ms = |value: f64| format!("{value:.2}");
         [name.to_owned(), ms(self.p50), ms(self.p99), ms(self.max)]
     }
 }
@@ -76,94 +76,58 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     let mut driver = Driver::start(binary, directory.path())?;
     let isolation = describe_isolation(&driver)?;
     let mut report = Report::new("Containers", &isolation);
-    report.text(
-        "One master and one agent run as real processes on loopback. The framework and the \
-         measured containers use the same cores.",
-    );
-    report.text(LAUNCH_OR_CONTAINERS);
-    launches(options, &mut driver, &mut report)?;
-    idle(
-        options,
-        &mut driver,
-        &directory.path().display().to_string(),
-        &mut report,
-    )?;
-    separation(options, &mut driver, &mut report)?;
+    let mut table = Table::new(&["time", "median", "p99", "longest"]);
+    launches(options, &mut driver, &mut table, &mut report)?;
+    let path = directory.path().display().to_string();
+    let idle = idle::measure(&mut driver, options.idle, &path)?;
+    for (name, figures) in neighbours::measure(&mut driver, options.seconds)? {
+        table.row(figures.row(&format!("a task's response, {name}")));
+    }
     drop(driver);
+    report.result(format!(
+        "Each idle container adds {} of memory, and {} of them use {} % of a core.",
+        bytes((idle.beside_kib + idle.agent_kib) * 1024.0),
+        count(options.idle),
+        rounded(idle.cpu)
+    ));
+    report.table(table);
+    report.method(format!(
+        "One master, one agent and the driver share the host's cores. A start lasts from ACCEPT to \
+         `TASK_RUNNING`, for {} tasks of each kind, one at a time. Mesos 1.12.0 took {}, with a \
+         Python driver and no limits. The rate is that of {} tasks, at most 64 at a time, and none \
+         was lost. The idle cost is that of the agent and its helper processes.",
+        count(options.single),
+        ms(MESOS_IDLE_LAUNCH_MS),
+        count(options.many)
+    ));
+    report.method(
+        "The responding task has 1 CPU, and gets a request every 2 ms. Its neighbours have 0.1 CPUs \
+         and 256 MiB. The memory hog restarts whenever the kernel kills it, and the fork bomb \
+         starts as many processes as its limit allows.",
+    );
     report.write(setup, "containers")
 }
 
-fn launches(options: &Options, driver: &mut Driver, report: &mut Report) -> Result<(), Error> {
-    let work = Work::program(&["/bin/true"]);
-    launches::one_by_one(driver, 5, &work)?;
-    let mut table = Table::new(&["from ACCEPT to TASK_RUNNING, ms", "p50", "p99", "longest"]);
-    let plain = launches::one_by_one(driver, options.single, &work)?;
-    table.row(plain.row("a program of the host"));
-    match launches::with_image(driver, options.single)? {
-        Some(image) => table.row(image.row("an image that is cached")),
-        None => eprintln!("left out: containers with images"),
-    }
-    report.text(format!(
-        "{} containers of each kind, started one at a time:",
-        options.single
-    ));
-    report.table(table);
-    report.text(format!(
-        "For a program of the host, Mesos 1.12.0 takes {MESOS_IDLE_LAUNCH_MS} ms. It was measured \
-         with the driver of the `launch` report, and enforced no limits."
-    ));
-    let rate = launches::many(driver, options.many, &work)?;
-    driver.check_all_finished()?;
-    let mut table = Table::new(&["many containers", "per second", "lost"]);
-    let name = format!(
-        "{} programs of the host, at most 64 at a time",
-        options.many
-    );
-    table.row([name, format!("{rate:.0}"), String::from("0")]);
-    report.table(table);
-    Ok(())
-}
-
-fn idle(
+fn launches(
     options: &Options,
     driver: &mut Driver,
-    directory: &str,
+    table: &mut Table,
     report: &mut Report,
 ) -> Result<(), Error> {
-    let idle = idle::measure(driver, options.idle, directory)?;
-    let mut table = Table::new(&["idle containers", "measured"]);
-    let rows = [
-        (
-            "CPU time of the agent and all helpers, % of a core",
-            idle.cpu,
-        ),
-        (
-            "memory of the helpers, MB for each container",
-            idle.beside_kib / 1e3,
-        ),
-        (
-            "memory of the agent, MB for each container",
-            idle.agent_kib / 1e3,
-        ),
-    ];
-    for (name, value) in rows {
-        table.row([name.to_owned(), format!("{value:.2}")]);
+    let work = Work::program(&["/bin/true"]);
+    launches::one_by_one(driver, 5, &work)?;
+    let plain = launches::one_by_one(driver, options.single, &work)?;
+    table.row(plain.row("start of a program of the host"));
+    match launches::with_image(driver, options.single)? {
+        Some(image) => table.row(image.row("start of a cached image")),
+        None => eprintln!("left out: containers with images"),
     }
-    report.text(format!("{} containers that sleep:", options.idle));
-    report.table(table);
-    Ok(())
-}
-
-fn separation(options: &Options, driver: &mut Driver, report: &mut Report) -> Result<(), Error> {
-    let mut table = Table::new(&["response time of a task, ms", "p50", "p99", "longest"]);
-    for (name, figures) in neighbours::measure(driver, options.seconds)? {
-        table.row(figures.row(name));
-    }
-    report.text(
-        "A task with cpus:1 answers small requests, one every 2 ms. Its neighbours have cpus:0.1 \
-         and mem:256. The memory hog allocates memory until the kernel kills it, and restarts \
-         immediately. The fork bomb starts as many processes as its limit allows.",
-    );
-    report.table(table);
+    let rate = launches::many(driver, options.many, &work)?;
+    driver.check_all_finished()?;
+    report.result(format!(
+        "An isolated task starts in {}, and one agent runs {} a second.",
+        ms(plain.p50),
+        rounded(rate)
+    ));
     Ok(())
 }

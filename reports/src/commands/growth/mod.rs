@@ -3,6 +3,7 @@
 mod cost;
 mod master;
 mod page;
+mod picture;
 pub(super) mod planner;
 mod programs;
 mod schedulers;
@@ -21,24 +22,15 @@ use std::time::Duration;
 /// The larger size is this many times the usual one.
 const FACTOR: usize = 10;
 
-const LINEAR_INSTRUCTIONS: &str = "The instructions grow linearly, as `valgrind --tool=cachegrind` \
-    shows. Each takes longer in the large cluster, probably because less of it fits into the \
-    processor's cache.";
-
-const INSTRUCTIONS_WITHIN_LIMIT: &str = "The instructions stay within the limit, as `valgrind \
-    --tool=cachegrind` shows. The rest is probably the processor's cache, which holds less of the \
-    large cluster.";
+const PROCESSOR_CACHE: &str = "The instructions stay within the limit, as `valgrind \
+    --tool=cachegrind` shows. Each takes longer, probably because less of the large cluster fits \
+    into the processor's cache.";
 
 /// The rows whose job itself needs more than linear work, each with the reason.
 const REASONS: &[(&str, &str)] = &[
-    (
-        "simulated-agents",
-        "The instructions grow linearly, as `valgrind --tool=cachegrind` shows. But the state of \
-         the small cluster almost fits into the processor's cache, and that of the large one must \
-         be read from memory.",
-    ),
-    ("agents", INSTRUCTIONS_WITHIN_LIMIT),
-    ("instances", INSTRUCTIONS_WITHIN_LIMIT),
+    ("simulated-agents", PROCESSOR_CACHE),
+    ("agents", PROCESSOR_CACHE),
+    ("instances", PROCESSOR_CACHE),
     (
         "versions-all-kept",
         "Each change stores the app's whole list of versions, in the format that the previous \
@@ -61,11 +53,11 @@ const REASONS: &[(&str, &str)] = &[
         "The number of hosts is found by bisection, and each round places all tasks again. A \
          larger cluster needs more rounds, and each task chooses among more hosts.",
     ),
-    ("plan-fit-shape", LINEAR_INSTRUCTIONS),
-    ("plan-fragmentation", LINEAR_INSTRUCTIONS),
-    ("plan-compact-moves", LINEAR_INSTRUCTIONS),
-    ("plan-lose-host", LINEAR_INSTRUCTIONS),
-    ("plan-grow-headroom", LINEAR_INSTRUCTIONS),
+    ("plan-fit-shape", PROCESSOR_CACHE),
+    ("plan-fragmentation", PROCESSOR_CACHE),
+    ("plan-compact-moves", PROCESSOR_CACHE),
+    ("plan-lose-host", PROCESSOR_CACHE),
+    ("plan-grow-headroom", PROCESSOR_CACHE),
     (
         "plan-replay",
         "Under all policies but Random, each task gets the best of all hosts, from a tree. As in \
@@ -196,6 +188,13 @@ mod tests {
         let rows = rows();
         for (name, _) in REASONS {
             assert!(rows.iter().any(|row| row.name == *name), "{name}");
+        }
+    }
+
+    #[test]
+    fn each_row_has_a_label_for_readers() {
+        for row in rows() {
+            assert_ne!(picture::label(row.name), row.name);
         }
     }
 }

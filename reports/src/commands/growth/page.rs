@@ -1,13 +1,14 @@
 //! Judges the samples, and writes the report.
 
 use super::cost::{Cost, Sample};
-use super::{FACTOR, Measured, REASONS, Row, Subject, planner};
+use super::{FACTOR, Measured, REASONS, Row, Subject, picture, planner};
 use crate::Report;
 use crate::commands::Error;
-use tepui_render::{Cell, Plot, Shape, Stacks, Table, Tone};
+use std::collections::BTreeMap;
+use tepui_render::{Cell, Table};
 
 /// The highest ratio that counts as linear growth. It allows for a logarithmic factor and noise.
-const LIMIT: f64 = 13.0;
+pub(super) const LIMIT: f64 = 13.0;
 
 /// By how many rounds one side of the limit must lead. Single rounds vary with the host's load.
 const LEAD: usize = 3;
@@ -23,19 +24,15 @@ const ISOLATION: &str = "`executor-tasks` and `volumes`: all that the agent can 
     host. The other rows start no container.";
 
 const METHOD: &str = "Each sample has a new cluster with one master and default settings, except \
-    that `tepui service` replaces tasks without a pause. Unless a row says \
-    otherwise, the cluster has 100 simulated agents, which report each task as running at once. \
-    Requests are sent one at a time, on one connection. A \
-    row fails unless the cluster shows the result of all its work.";
+    that tasks are replaced without a pause. Most have 100 simulated agents. Requests are sent one \
+    at a time, and a case fails unless the cluster shows the result of all its work. The data \
+    files have each case's work and size, each process, and the planner's times and answers.";
 
-const SUBTRACTION: &str = "A fixed cost would hide a quadratic one, so it is subtracted. A daemon \
-    first does the work for a single thing, twice. The second time shows its fixed cost and its \
-    idle rate. Its memory is the rise of its peak, without its code. For a command, a run with the \
-    smallest input is subtracted. CPU time is the sum over all threads, without child processes \
-    such as containers. A round runs both sizes. Rounds are added until, for each process, three \
-    more of them are on one side of the limit than on the other. The tables have the round with \
-    the median ratio. A ratio with `>` is a lower bound: the usual size cost less than 5 ms or \
-    5 MB, and counts as that much.";
+const SUBTRACTION: &str = "A fixed cost would hide a quadratic one, so the cost of a single thing \
+    and the idle cost are subtracted. CPU time excludes child processes such as containers, and \
+    memory is the rise of the peak. A round runs both sizes. Rounds are added until three more are \
+    on one side of the limit than on the other, and the median counts. A cost below 5 ms or 5 MB \
+    counts as that much, so its ratio is a lower bound (`>`).";
 
 /// A cost at both sizes.
 struct Growth {
@@ -159,11 +156,8 @@ pub(super) fn summary(row: &Row, result: &Result<Measured, Error>) -> String {
 pub(super) fn report(results: &[(Row, Result<Measured, Error>)]) -> Report {
     let mut judged = Vec::new();
     let mut failures = Table::new(&["not measured", "why"]);
-    let mut descriptions = Table::new(&["row", "usual N", "work"]);
     let mut answers = planner::table();
     for (row, result) in results {
-        let description = Cell::from(row.description.as_str());
-        descriptions.row([row.name.into(), row.usual_size.into(), description]);
         match result {
             Ok(measured) => {
                 judged.push((row, lines(measured)));
@@ -173,86 +167,68 @@ pub(super) fn report(results: &[(Row, Result<Measured, Error>)]) -> Report {
         }
     }
     let mut report = Report::new("How costs grow", ISOLATION);
-    verdict(&judged, &mut report);
+    report.result(result(&judged));
     if !failures.is_empty() {
         report.table(failures);
     }
     if !judged.is_empty() {
-        report.plot("growth", plot(&judged));
-        report.table(figures(&judged));
+        let bars = judged
+            .iter()
+            .map(|(row, lines)| (row.name, highest_ratio(lines)));
+        report.picture("growth", picture::TITLE, picture::draw(bars.collect()));
+        report.data("growth", figures(&judged));
     }
-    report.text(METHOD);
-    report.text(SUBTRACTION);
-    report.table(descriptions);
+    if let Some(text) = exceptions(&judged) {
+        report.text(text);
+    }
+    report.method(METHOD);
+    report.method(SUBTRACTION);
     if !answers.is_empty() {
-        report.text(planner::CLUSTERS);
-        report.text("The whole cost of each command, including its start-up, and its answer:");
-        report.table(answers);
+        report.method(planner::CLUSTERS);
+        report.data("growth-planner", answers);
     }
     report
 }
 
-fn verdict(judged: &[(&Row, Vec<Line>)], report: &mut Report) {
-    let mut above = Table::new(&["row", "what grows faster", "why the job needs more"]);
-    let mut count = 0;
-    for (row, lines) in judged {
-        let mut costs = Vec::new();
-        for line in lines {
-            for (name, growth) in [("CPU", &line.cpu), ("memory", &line.memory)] {
-                if growth.is_above_limit() {
-                    costs.push(format!("{name} of {}: {:.1}", line.process, growth.ratio()));
-                }
-            }
-            if line.cpu.is_above_limit() {
-                costs.extend(line.search());
-            }
-        }
-        if !costs.is_empty() {
-            count += 1;
-            let reason = REASONS.iter().find(|(name, _)| *name == row.name);
-            let reason = reason.map_or("No reason is known.", |(_, reason)| reason);
-            above.row([row.name, &costs.join("; "), reason]);
-        }
-    }
-    let all = judged.len();
-    report.text(format!(
-        "In {} of {all} rows, {FACTOR} times the work costs each process at most {LIMIT} times the \
-         CPU time and the memory. Linear growth gives a ratio of {FACTOR}, and quadratic growth \
-         gives {}.",
-        all - count,
-        FACTOR * FACTOR
-    ));
-    if !above.is_empty() {
-        report.table(above);
-    }
+/// The highest ratio of any process, for CPU time or memory.
+fn highest_ratio(lines: &[Line]) -> f64 {
+    let highest = |line: &Line| line.cpu.ratio().max(line.memory.ratio());
+    lines.iter().map(highest).fold(0.0, f64::max)
 }
 
-/// One bar for each row, with the highest ratio of its processes.
-fn plot(judged: &[(&Row, Vec<Line>)]) -> Plot {
-    let bar = |(row, lines): &(&Row, Vec<Line>)| {
-        let highest = |line: &Line| line.cpu.ratio().max(line.memory.ratio());
-        let ratio = lines.iter().map(highest).fold(0.0, f64::max);
-        tepui_render::Row {
-            name: row.name.to_owned(),
-            values: if ratio > LIMIT {
-                vec![0.0, ratio]
-            } else {
-                vec![ratio, 0.0]
-            },
+fn result(judged: &[(&Row, Vec<Line>)]) -> String {
+    let within = judged
+        .iter()
+        .filter(|(_, lines)| highest_ratio(lines) <= LIMIT);
+    format!(
+        "In {} of {} cases, {FACTOR} times the work costs each process at most {LIMIT} times the \
+         CPU time and memory. Linear growth gives {FACTOR}, and quadratic growth {}.",
+        within.count(),
+        judged.len(),
+        FACTOR * FACTOR
+    )
+}
+
+/// A list of the cases above the limit, in which cases with the same reason share an item.
+fn exceptions(judged: &[(&Row, Vec<Line>)]) -> Option<String> {
+    let mut by_reason: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for (row, lines) in judged {
+        let ratio = highest_ratio(lines);
+        if ratio > LIMIT {
+            let reason = REASONS.iter().find(|(name, _)| *name == row.name);
+            let reason = reason.map_or("No reason is known.", |(_, reason)| reason);
+            let case = format!("**{}** ({ratio:.1} times)", picture::label(row.name));
+            by_reason.entry(reason).or_default().push(case);
         }
-    };
-    Plot {
-        title: format!("What {FACTOR} times the work costs"),
-        x: String::from("the highest ratio of any process, for CPU time or memory"),
-        y: String::new(),
-        shape: Shape::Stacks(Stacks {
-            kinds: vec![format!("at most {LIMIT}"), format!("above {LIMIT}")],
-            rows: judged.iter().map(bar).collect(),
-            decimals: 1,
-            shares: false,
-            tones: vec![Tone::Neutral, Tone::Bad],
-        }),
     }
+    if by_reason.is_empty() {
+        return None;
+    }
+    let mut text = String::from("These cases cost more:\n");
+    for (reason, cases) in by_reason {
+        text += &format!("\n- {}. {reason}", cases.join(", "));
+    }
+    Some(text)
 }
 
 fn figures(judged: &[(&Row, Vec<Line>)]) -> Table {
@@ -267,6 +243,8 @@ fn figures(judged: &[(&Row, Vec<Line>)]) -> Table {
         "MB at N",
         "MB at 10 N",
         "search",
+        "N",
+        "work",
     ]);
     for (row, lines) in judged {
         for line in lines {
@@ -282,6 +260,8 @@ fn figures(judged: &[(&Row, Vec<Line>)]) -> Table {
                 Cell::number(line.memory.usual, 1),
                 Cell::number(line.memory.large, 1),
                 Cell::from(line.search().unwrap_or_default()),
+                Cell::from(row.usual_size),
+                Cell::from(row.description.as_str()),
             ]);
         }
     }

@@ -1,5 +1,7 @@
 //! The copy of the source in which bugs are planted.
 
+use super::Mutant;
+use super::combine::Files;
 use crate::commands::{Error, at};
 use crate::setup::git;
 use std::collections::BTreeSet;
@@ -8,9 +10,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Synchronises `copy` with the checkout, including uncommitted changes and excluding the files
-/// that git ignores. This also removes the previously planted bug. Unchanged files are not
+/// that git ignores. The files in `changed` get their text from there. Unchanged files are not
 /// rewritten, so that cargo does not recompile them.
-fn reset(copy: &Path) -> Result<(), Error> {
+fn synchronise(copy: &Path, changed: &Files) -> Result<(), Error> {
     let list = git(&[
         "ls-files",
         "-z",
@@ -23,7 +25,10 @@ fn reset(copy: &Path) -> Result<(), Error> {
     let names = list.split('\0').filter(|name| Path::new(name).is_file());
     let mut kept = BTreeSet::new();
     for name in names {
-        let bytes = at(name, fs::read(name))?;
+        let bytes = match changed.get(name) {
+            Some(text) => text.clone().into_bytes(),
+            None => at(name, fs::read(name))?,
+        };
         let target = copy.join(name);
         if !fs::read(&target).is_ok_and(|old| old == bytes) {
             fs::create_dir_all(target.parent().unwrap_or(copy))?;
@@ -45,31 +50,40 @@ fn reset(copy: &Path) -> Result<(), Error> {
     Ok(())
 }
 
-/// Builds the simulator in `scratch`, with the patch if there is one. Returns its absolute path.
-pub(super) fn build(scratch: &Path, patch: Option<&Path>) -> Result<PathBuf, Error> {
-    let source = scratch.join("source");
-    reset(&source)?;
-    if let Some(patch) = patch {
-        let mut command = Command::new("patch");
-        command.args([
-            "-p1",
-            "--forward",
-            "--no-backup-if-mismatch",
-            "--fuzz=0",
-            "-i",
-        ]);
-        let output = at("patch", command.arg(patch).current_dir(&source).output())?;
-        if !output.status.success() {
-            return Err(Error("the patch no longer applies: regenerate it".into()));
-        }
+/// The files that a bug changes, with its patch applied. The checkout stays as it is.
+pub(super) fn patched(mutant: &Mutant) -> Result<Files, Error> {
+    let directory = tempfile::tempdir()?;
+    for name in &mutant.files {
+        let file = directory.path().join(name);
+        fs::create_dir_all(file.parent().unwrap_or(directory.path()))?;
+        at(name, fs::copy(name, file))?;
     }
+    let mut command = Command::new("patch");
+    command.args(["-p1", "--forward", "--fuzz=0", "-i"]);
+    command.arg(&mutant.patch).current_dir(directory.path());
+    if !at("patch", command.output())?.status.success() {
+        return Err(Error("the patch no longer applies: regenerate it".into()));
+    }
+    let mut files = Files::new();
+    for name in &mutant.files {
+        let text = at(name, fs::read_to_string(directory.path().join(name)))?;
+        files.insert(name.clone(), text);
+    }
+    Ok(files)
+}
+
+/// Builds the simulator in `scratch`, from the checkout with the `changed` files. Returns its
+/// absolute path, which the next build overwrites.
+pub(super) fn build(scratch: &Path, changed: &Files) -> Result<PathBuf, Error> {
+    let source = scratch.join("source");
+    synchronise(&source, changed)?;
     // Build the example, because it is the smallest program that contains all simulated schedulers.
-    // Use the test profile, which is fast enough for a search and recompiles a small change in
-    // seconds.
+    // The development profile checks for overflows, and is optimised enough for a search.
     let mut command = Command::new("cargo");
     command
         .args([
             "build",
+            "--message-format=short",
             "-p",
             "tepui-sim-schedulers",
             "--example",

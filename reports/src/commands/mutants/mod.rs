@@ -12,24 +12,25 @@
 //!
 //! Each patch is applied to a scratch copy of the source, never to the source itself.
 
+mod combine;
 mod copy;
+mod results;
 mod shrink;
 
-use super::{Error, SIMULATED, at};
-use crate::inputs::Inputs;
-use crate::{Report, Setup};
+use super::{Error, at};
+use crate::Setup;
 use clap::Args;
-use serde::{Deserialize, Serialize};
+use combine::Files;
+use results::{Row, Rows};
+use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Instant;
-use tepui_render::Table;
 
 const PATCHES: &str = "sim/mutants";
-const RESULTS: &str = "mutants.json";
 
 /// Which bugs to plant, and how long to search for each.
 #[derive(Args, Debug)]
@@ -53,14 +54,17 @@ pub struct Options {
     /// Give up a search after this many seconds. The seed that is running is finished first.
     #[arg(long, default_value_t = 600)]
     seconds: u64,
-    /// How many searches to run for each bug, each starting from a different seed; the table shows
+    /// How many searches to run for each bug, each starting from a different seed; the report has
     /// their median. After a search has given up, no further one starts for that bug.
-    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     repeats: u64,
     /// Also shrink the first run that finds a bug. The scenario and its page stay in the directory
     /// `shrunk` of --scratch.
     #[arg(long)]
     shrink: bool,
+    /// Build the simulator once for each bug, instead of switching between the bugs in one build.
+    #[arg(long)]
+    separate: bool,
     /// The directory for the scratch copy and its build.
     #[arg(long, default_value = "target/mutants")]
     scratch: PathBuf,
@@ -74,6 +78,31 @@ struct Mutant {
     scenario: String,
     /// The files that the patch changes, sorted.
     files: Vec<String>,
+}
+
+/// A build of the simulator, and which of the bugs in it is active.
+struct Program {
+    path: PathBuf,
+    bug: Option<usize>,
+}
+
+impl Program {
+    fn command(&self) -> Command {
+        let mut command = Command::new(&self.path);
+        match self.bug {
+            Some(bug) => command.env(combine::VARIABLE, bug.to_string()),
+            None => command.env_remove(combine::VARIABLE),
+        };
+        command
+    }
+}
+
+/// A bug whose patch applies.
+struct Planted<'a> {
+    mutant: &'a Mutant,
+    files: Files,
+    /// Whether the shared build contains this bug.
+    is_shared: bool,
 }
 
 /// The results of all searches for one bug.
@@ -119,47 +148,17 @@ impl ViolationLine {
     }
 }
 
-/// The latest result for one bug. Results are kept between runs, in `mutants.json`.
-#[derive(Deserialize, Serialize)]
-struct Row {
-    scenario: String,
-    median: Option<u64>,
-    range: String,
-    missed: usize,
-    by: Vec<String>,
-    commit: String,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    shrunk_lines: Option<usize>,
-}
-
-impl Row {
-    fn is_current(&self, mutant: &Mutant) -> bool {
-        let patch = format!("{PATCHES}/{}.patch", mutant.name);
-        Inputs::of_bug(Path::new("."), &patch, &mutant.scenario).are_unchanged_since(&self.commit)
-    }
-}
-
-fn read_rows(results: &Path) -> Result<BTreeMap<String, Row>, Error> {
-    if !results.exists() {
-        return Ok(BTreeMap::new());
-    }
-    at(
-        results.display(),
-        serde_json::from_slice(&fs::read(results)?),
-    )
-}
-
 /// Says how many bugs were not found with the code of this checkout. `None` if all were.
 pub(crate) fn outstanding(out: &Path) -> Result<Option<String>, Error> {
     let all = read_mutants(Path::new(PATCHES))?;
-    let rows = read_rows(&out.join(RESULTS))?;
+    let rows = results::read(out);
     let mut not_run = 0;
     let mut not_found = 0;
     let mut earlier = 0;
     for mutant in &all {
         match rows.get(&mutant.name) {
             None => not_run += 1,
-            Some(row) if row.missed > 0 => not_found += 1,
+            Some(row) if !row.is_found => not_found += 1,
             Some(row) if !row.is_current(mutant) => earlier += 1,
             Some(_) => {}
         }
@@ -181,28 +180,42 @@ pub(crate) fn outstanding(out: &Path) -> Result<Option<String>, Error> {
 /// bugs are still tested.
 pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     let all = read_mutants(&options.patches)?;
-    let results = setup.flags.out.join(RESULTS);
-    let mut rows = read_rows(&results)?;
-    rows.retain(|name, _| all.iter().any(|mutant| mutant.name == *name));
+    let mut rows = results::read(&setup.flags.out);
     if options.no_measure {
-        return write(&all, &rows, &results, setup);
+        return results::write(&all, &rows, setup);
     }
     let selected = select(options, &all, &rows)?;
     if selected.is_empty() {
-        return Ok(());
+        return results::write(&all, &rows, setup);
     }
-    eprintln!("building the simulator without a bug; the first time, that takes minutes");
-    let sound = copy::build(&options.scratch, None)?;
-    let control = sound.with_file_name("without-bug");
-    at(control.display(), fs::copy(&sound, &control))?;
     let mut failures = Vec::new();
-    for (index, mutant) in selected.iter().enumerate() {
-        let Mutant { name, what, .. } = mutant;
-        eprintln!("[{}/{}] {name}: {what}", index + 1, selected.len());
+    let mut bugs = Vec::new();
+    for mutant in selected {
+        match plant(mutant, options) {
+            Ok(bug) => bugs.push(bug),
+            Err(Error(why)) => failures.push(format!("{}: {why}", mutant.name)),
+        }
+    }
+    let (shared_files, sound) = build_shared(&options.scratch, &mut bugs)?;
+    let mut order = Vec::from_iter(bugs.iter().enumerate());
+    order.sort_by_key(|(_, bug)| !bug.is_shared);
+    for (index, (number, bug)) in order.into_iter().enumerate() {
+        let Mutant { name, what, .. } = bug.mutant;
+        eprintln!("[{}/{}] {name}: {what}", index + 1, bugs.len());
         let started = Instant::now();
-        let program = copy::build(&options.scratch, Some(&mutant.patch));
+        let faulty = if bug.is_shared {
+            Ok(Program {
+                path: sound.path.clone(),
+                bug: Some(number),
+            })
+        } else {
+            // The other files keep their inactive bugs, so that less is compiled again.
+            let mut files = shared_files.clone();
+            files.extend(bug.files.clone());
+            copy::build(&options.scratch, &files).map(|path| Program { path, bug: None })
+        };
         let built = started.elapsed();
-        let found = match program.and_then(|program| test(options, &program, &control, mutant)) {
+        let found = match faulty.and_then(|faulty| test(options, &faulty, &sound, bug.mutant)) {
             Ok(found) => found,
             Err(Error(why)) => {
                 eprintln!("    {why}");
@@ -220,17 +233,16 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
             failures.push(format!("{name}: {why}"));
         }
         let row = Row {
-            scenario: mutant.scenario.clone(),
+            is_found: found.missed.is_empty(),
             median: median(&found),
             range,
-            missed: found.missed.len(),
-            by: found.by,
+            by: found.by.join(", "),
             commit: setup.commit.clone(),
             shrunk_lines: found.lines.and_then(Result::ok),
         };
         rows.insert(name.clone(), row);
         // Write after each mutant, so that the results of an interrupted run are kept.
-        write(&all, &rows, &results, setup)?;
+        results::write(&all, &rows, setup)?;
     }
     match failures.is_empty() {
         true => Ok(()),
@@ -238,11 +250,63 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     }
 }
 
-fn select<'a>(
-    options: &Options,
-    all: &'a [Mutant],
-    rows: &BTreeMap<String, Row>,
-) -> Result<Vec<&'a Mutant>, Error> {
+fn plant<'a>(mutant: &'a Mutant, options: &Options) -> Result<Planted<'a>, Error> {
+    let files = copy::patched(mutant)?;
+    let mut is_shared = !options.separate;
+    for (name, patched) in &files {
+        is_shared &= combine::is_switchable(&at(name, fs::read_to_string(name))?, patched);
+    }
+    Ok(Planted {
+        mutant,
+        files,
+        is_shared,
+    })
+}
+
+/// Builds one simulator with all shared bugs, each numbered by its index. Returns the changed files,
+/// and the simulator with no bug active. Bugs that break this build stop being shared.
+fn build_shared(scratch: &Path, bugs: &mut [Planted<'_>]) -> Result<(Files, Program), Error> {
+    loop {
+        let mut versions: BTreeMap<&String, Vec<(usize, &str)>> = BTreeMap::new();
+        for (number, bug) in bugs.iter().enumerate().filter(|(_, bug)| bug.is_shared) {
+            for (name, text) in &bug.files {
+                versions.entry(name).or_default().push((number, text));
+            }
+        }
+        let mut files = Files::new();
+        for (name, versions) in versions {
+            let original = at(name, fs::read_to_string(name))?;
+            files.insert(name.clone(), combine::combine(&original, &versions));
+        }
+        let shared = bugs.iter().filter(|bug| bug.is_shared).count();
+        eprintln!("building one simulator for {shared} bugs; the first time, that takes minutes");
+        let why = match copy::build(scratch, &files) {
+            Ok(built) => {
+                let path = built.with_file_name("shared");
+                at(path.display(), fs::copy(&built, &path))?;
+                return Ok((files, Program { path, bug: None }));
+            }
+            Err(Error(why)) => why,
+        };
+        for bug in bugs.iter_mut() {
+            bug.is_shared &= !bug.files.keys().any(|name| has_error_in(&why, name));
+        }
+        if bugs.iter().filter(|bug| bug.is_shared).count() == shared {
+            return Err(Error(why));
+        }
+        for line in why.lines().filter(|line| line.contains(": error")) {
+            eprintln!("    {line}");
+        }
+    }
+}
+
+/// Whether cargo's short messages have an error in this file.
+fn has_error_in(messages: &str, file: &str) -> bool {
+    let mut lines = messages.lines();
+    lines.any(|line| line.starts_with(file) && line.contains(": error"))
+}
+
+fn select<'a>(options: &Options, all: &'a [Mutant], rows: &Rows) -> Result<Vec<&'a Mutant>, Error> {
     let only = &options.only;
     let is_unused = |part: &&String| all.iter().all(|mutant| !mutant.name.contains(*part));
     if let Some(part) = only.iter().find(is_unused) {
@@ -253,84 +317,17 @@ fn select<'a>(
     }
     let is_done = |mutant: &Mutant| {
         let row = rows.get(&mutant.name);
-        options.resume && row.is_some_and(|row| row.missed == 0 && row.is_current(mutant))
+        options.resume && row.is_some_and(|row| row.is_found && row.is_current(mutant))
     };
     let mut selected: Vec<&Mutant> = all
         .iter()
         .filter(|mutant| only.is_empty() || only.iter().any(|part| mutant.name.contains(part)))
         .filter(|mutant| !is_done(mutant))
         .collect();
-    // Each build also removes the previous bug. If both are in the same package, the packages below
-    // it are not compiled again.
+    // A separate build also removes the previous bug. If both are in the same package, the packages
+    // below it are not compiled again.
     selected.sort_by(|one, other| one.files.cmp(&other.files));
     Ok(selected)
-}
-
-fn write(
-    all: &[Mutant],
-    rows: &BTreeMap<String, Row>,
-    results: &Path,
-    setup: &Setup,
-) -> Result<(), Error> {
-    let mut report = Report::new("Planted bugs", SIMULATED);
-    report.profile("does not affect the results: a seed gives the same run in every build");
-    let found = rows.values().filter(|row| row.missed == 0).count();
-    report.text(format!(
-        "`sim/mutants` has {} bugs. In their latest runs {found} were found by every search, and \
-         {} were not. {} have not been run. Each result holds for the commit in its row; the \
-         conditions below are those of the last update of this list.",
-        all.len(),
-        rows.len() - found,
-        all.len() - rows.len()
-    ));
-    report.text(
-        "Each bug is planted alone in a copy of the source. A search runs the scenario with one \
-         seed after another until a check fails, and each search starts at a different seed. A \
-         patch whose name starts with `cure` removes the protection that its scenario was written \
-         for. `MESOS-947`, `Marathon 712` and the like are tickets of those projects about a \
-         similar bug. A shrunk scenario is the output of `tepui sim shrink`, comments included. It \
-         fails with the bug, and passes without it.",
-    );
-    let mut table = Table::new(&[
-        "patch",
-        "bug",
-        "breaks",
-        "scenario",
-        "seeds (median)",
-        "range",
-        "found by",
-        "lines when shrunk",
-        "commit",
-    ]);
-    for mutant in all {
-        let row = rows.get(&mutant.name);
-        let cell = |of: fn(&Row) -> &String| row.map(of).cloned().unwrap_or_default();
-        table.row([
-            mutant.name.clone(),
-            mutant.what.clone(),
-            mutant.breaks.clone(),
-            format!("`{}`", row.map_or(&mutant.scenario, |row| &row.scenario)),
-            match row.map(|row| row.median) {
-                None => String::from("not run"),
-                Some(None) => String::from("not found"),
-                Some(Some(seeds)) => seeds.to_string(),
-            },
-            cell(|row| &row.range),
-            row.map(|row| row.by.join(", ")).unwrap_or_default(),
-            (row.and_then(|row| row.shrunk_lines)).map_or_else(String::new, |n| n.to_string()),
-            cell(|row| &row.commit),
-        ]);
-    }
-    report.table(table);
-    report.write(setup, "mutants")?;
-    // Write to a temporary file first. An interruption must not truncate the results file, which is
-    // the only copy of the results.
-    let new = results.with_extension("new");
-    at(
-        new.display(),
-        fs::write(&new, serde_json::to_string_pretty(rows)? + "\n"),
-    )?;
-    at(results.display(), fs::rename(new, results))
 }
 
 fn read_mutants(directory: &Path) -> Result<Vec<Mutant>, Error> {
@@ -381,8 +378,8 @@ fn read_mutant(patch: &Path) -> Result<Mutant, Error> {
 
 fn test(
     options: &Options,
-    faulty: &Path,
-    sound: &Path,
+    faulty: &Program,
+    sound: &Program,
     mutant: &Mutant,
 ) -> Result<Searches, Error> {
     let mut found = search(options, faulty, sound, mutant)?;
@@ -399,12 +396,12 @@ fn test(
 
 fn search(
     options: &Options,
-    program: &Path,
-    control: &Path,
+    program: &Program,
+    control: &Program,
     mutant: &Mutant,
 ) -> Result<Searches, Error> {
-    let simulate = |program: &Path, first: u64, last: u64| {
-        let mut command = Command::new(program);
+    let simulate = |program: &Program, first: u64, last: u64| {
+        let mut command = program.command();
         command
             .args([
                 "run",
@@ -523,6 +520,13 @@ mod tests {
         let selected = select(&options, &all, &BTreeMap::new()).unwrap();
         let names: Vec<&str> = selected.iter().map(|one| one.name.as_str()).collect();
         assert_eq!(names, ["a", "c", "b"]);
+    }
+
+    #[test]
+    fn a_warning_does_not_take_a_bug_out_of_the_shared_build() {
+        let messages = "core/a.rs:1:2: warning: unused\ncore/b.rs:3:4: error[E0308]: mismatch\n";
+        assert!(!has_error_in(messages, "core/a.rs"));
+        assert!(has_error_in(messages, "core/b.rs"));
     }
 
     #[test]

@@ -1,14 +1,14 @@
 //! Reduces the simulation run that found a planted bug to a smaller run that still shows the bug.
 
+use super::Program;
 use crate::commands::{Error, at};
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
-/// Two builds of the simulator: one with the planted bug, and one without.
+/// The simulator with the planted bug, and without it.
 pub(super) struct Programs<'a> {
-    pub faulty: &'a Path,
-    pub sound: &'a Path,
+    pub faulty: &'a Program,
+    pub sound: &'a Program,
 }
 
 /// Shrinks a failing scenario, and writes the result as `shrunk/NAME.yaml`, together with its page,
@@ -19,7 +19,7 @@ pub(super) fn run(
     name: &str,
     (scenario, seed): (&str, u64),
 ) -> Result<usize, Error> {
-    let mut shrink = Command::new(programs.faulty);
+    let mut shrink = programs.faulty.command();
     shrink.args(["shrink", scenario, "--seed", &seed.to_string()]);
     let shrunk = shrink.current_dir(scratch.join("source")).output()?;
     if !shrunk.status.success() {
@@ -29,8 +29,8 @@ pub(super) fn run(
     let file = scratch.join(format!("shrunk/{name}.yaml"));
     fs::create_dir_all(scratch.join("shrunk"))?;
     at(file.display(), fs::write(&file, &shrunk.stdout))?;
-    let passes = |program: &Path, flags: &[&Path]| {
-        let mut run = Command::new(program);
+    let passes = |program: &Program, flags: &[&Path]| {
+        let mut run = program.command();
         let output = run.arg("run").arg(&file).args(flags).output();
         output.map(|output| output.status.success())
     };
