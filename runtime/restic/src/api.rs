@@ -99,6 +99,9 @@ pub struct Command {
     pub text: String,
     /// How long it may run.
     pub timeout_seconds: u32,
+    /// Whether a backup fails with any part of a pipeline, and leaves other volumes their space.
+    #[serde(default)]
+    pub is_strict: bool,
 }
 
 /// An agent's work on one repository.

@@ -285,7 +285,12 @@ impl<'a> Planner<'a> {
             Some((key, _)) => self.service.needs_volume(key),
             None => self.app.instances > 0,
         };
-        let replaced = replaced.map(|volume| self.describe(volume));
+        let mut replaced = replaced.map(|volume| self.describe(volume));
+        if let Some(old) = replaced.as_mut().filter(|old| old.absence.is_none()) {
+            let apps = self.view.apps;
+            old.kept_for = self.view.volumes.time_for_outdated(&self.app.id, apps);
+            old.may_be_reclaimed = old.kept_for.is_some() && apps.config.reclaim != Reclaim::Never;
+        }
         let mut plan = self.single_copy(target, replaced, has_instance);
         plan.backup = backup.cloned();
         plan.copies[0].backup = backup.cloned();

@@ -49,7 +49,7 @@ impl DataHold {
                 let text = format!(
                     "It starts no task until you choose its data: the volume {key} on {host}, \
                      found at {}, may be newer or older than its other ones. `tepui volumes \
-                     {app}` lists them. Use one with `tepui volumes take-back ID`, or continue \
+                     {app}` lists them. Use one with `tepui volumes undelete ID`, or continue \
                      without it with `tepui volumes set-aside ID`.",
                     Version(*since)
                 );

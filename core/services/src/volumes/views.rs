@@ -247,7 +247,7 @@ fn replaced(key: &str, host: &str, at: Version) -> String {
 fn returned(key: &str, host: &str, at: Version) -> String {
     format!(
         "Its earlier volume returned with {host} at {at}, and may have data that the app lacks. \
-         Use it with `tepui volumes take-back {key}`, or keep it unused with `tepui volumes \
+         Use it with `tepui volumes undelete {key}`, or keep it unused with `tepui volumes \
          set-aside {key}`."
     )
 }
@@ -275,6 +275,6 @@ fn copied(key: &str, home: &str, other: &str) -> String {
     format!(
         "Its volume {key} is on {home}, which is away. {other} offers a copy, which may be older. \
          To use that copy, scale the app to 0, and run `tepui volumes set-aside {key}`. When \
-         `tepui volumes` shows it on {other}, run `tepui volumes take-back {key}`."
+         `tepui volumes` shows it on {other}, run `tepui volumes undelete {key}`."
     )
 }

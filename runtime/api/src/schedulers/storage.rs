@@ -120,6 +120,9 @@ report! {
         /// Whether a volume that `POST /v2/volumes/attach` replaces stays until a user wipes it.
         /// False for a scheduler before release 0.4.0, which also has no operations.
         pub keeps_replaced: bool => "keepsReplaced",
+        /// Whether that holds only for named volumes, because the cluster has earlier defaults.
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        pub expires_own: bool => "expiresOwn" if set,
         pub volumes: Vec<Volume> => "volumes",
         pub deleting: Vec<Deletion> => "deleting",
         /// The copies of named volumes. They are listed apart, because a client of release 0.3.0

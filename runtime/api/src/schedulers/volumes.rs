@@ -24,7 +24,7 @@ pub struct Volumes {
     pub keep_seconds: f64,
     /// See [`storage::Listed::reclaims_early`].
     pub reclaims_early: Option<bool>,
-    /// See [`storage::Listed::keeps_replaced`].
+    /// Whether an app's own volume stays after it was replaced, until a user wipes it.
     pub keeps_replaced: bool,
     pub volumes: Vec<Volume>,
     /// All copies of the named volumes.
@@ -54,7 +54,7 @@ impl From<storage::Listed> for Volumes {
             named: named.map(NamedVolume::from).collect(),
             keep_seconds: listed.keep_seconds as f64,
             reclaims_early: listed.reclaims_early,
-            keeps_replaced: listed.keeps_replaced,
+            keeps_replaced: listed.keeps_replaced && !listed.expires_own,
             volumes: listed.volumes.into_iter().map(volume).collect(),
         }
     }

@@ -149,7 +149,9 @@ impl Printer {
             };
             let text = match session.around.screen {
                 None if prefix.is_empty() => line.text,
-                _ => readable(&line.text, session.around.has_colour),
+                // Scripts get all text, even what a terminal would overwrite.
+                None => plain_line(&line.text).into(),
+                Some(_) => readable(&line.text, session.around.has_colour),
             };
             let shown = if prefix.is_empty() {
                 text

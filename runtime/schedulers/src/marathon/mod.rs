@@ -80,7 +80,11 @@ pub struct Settings {
 pub fn start(instance: Instance<Services>, settings: Settings) -> Router {
     let unchecked = probes::start(&instance);
     load::start(&instance);
-    agent_jobs::start(&instance, &settings.framework_name);
+    agent_jobs::start(
+        &instance,
+        &settings.framework_name,
+        settings.config.defaults,
+    );
     let events = events::Events::start(&instance);
     routes::router(instance, events, unchecked, settings)
 }

@@ -238,7 +238,7 @@ fn apps_continue_without_a_lost_volume_only_on_an_order() {
     cluster.host.rejoin(0);
     cluster.run(4);
     let warning = cluster.services().data_warnings().remove(0);
-    assert!(warning.text.contains("take-back"), "{warning:?}");
+    assert!(warning.text.contains("undelete"), "{warning:?}");
     cluster.host.take_back(&key);
     assert_eq!(cluster.key_in_use("/shop/db"), key);
 }

@@ -105,11 +105,11 @@ pub(super) async fn read_json<T: DeserializeOwned>(
 
 async fn on_disk<T: Send + 'static>(
     agent: &AgentHttp,
+    promises: Promises,
     work: impl FnOnce(&BackupStore) -> io::Result<T> + Send + 'static,
 ) -> Result<T, Response> {
     let permit = DISK_CALLS.acquire().await.map_err(|_| ending())?;
     let work_dir = agent.work_dir.clone();
-    let promises = agent.promises(&[]).await;
     let done = on_thread(move || {
         let _permit = permit;
         work(&BackupStore::new(work_dir.root(), &promises))
@@ -138,11 +138,14 @@ fn require(caller: &Caller, label: &Label, asked: &Parameters, done: &str) -> Re
 
 async fn find(agent: &AgentHttp, id: &BackupId) -> Result<Option<Stored>, Response> {
     let id = id.clone();
-    on_disk(agent, move |store| store.get(&id)).await
+    on_disk(agent, Promises::default(), move |store| store.get(&id)).await
 }
 
-async fn list(State(agent): State<AgentHttp>, caller: Caller) -> Answered {
-    let (mut backups, free_bytes) = on_disk(&agent, BackupStore::list).await?;
+async fn list(State(agent): State<AgentHttp>, caller: Caller, asked: Parameters) -> Answered {
+    let promises = agent
+        .promises(&[], asked.get("strict") == Some("true"))
+        .await;
+    let (mut backups, free_bytes) = on_disk(&agent, promises, BackupStore::list).await?;
     backups.retain(|one| match app_of_key(&one.label.volume) {
         Some(app) => caller.may(Action::ViewContainers, &Object::app(&app)),
         None => caller.sees_all(),
@@ -182,7 +185,7 @@ pub(super) async fn respond_with(agent: &AgentHttp, hangup: Hangup, id: BackupId
     let permit = TRANSFERS
         .try_acquire()
         .map_err(|_| text(StatusCode::SERVICE_UNAVAILABLE, busy))?;
-    let file = on_disk(agent, move |store| store.open(&id)).await?;
+    let file = on_disk(agent, Promises::default(), move |store| store.open(&id)).await?;
     Ok(archive_response(hangup, None, move |mut sink| {
         let _permit = permit;
         let file = BufReader::with_capacity(CHUNK_BYTES, file);
@@ -216,7 +219,7 @@ async fn delete(State(agent): State<AgentHttp>, caller: Caller, asked: Parameter
     let id = id_in(&asked)?;
     if let Some(stored) = find(&agent, &id).await? {
         require(&caller, &stored.label, &asked, "deleted")?;
-        on_disk(&agent, move |store| store.delete(&id)).await?;
+        on_disk(&agent, Promises::default(), move |store| store.delete(&id)).await?;
         tracing::info!("deleted backup {} of {}", stored.id, stored.label.volume);
     }
     Ok(json(&json!({}), None))
@@ -232,6 +235,9 @@ struct Order {
     wait_seconds: u32,
     #[serde(default)]
     has_command: bool,
+    /// Whether the backup must leave the volumes of this agent their unused space.
+    #[serde(default)]
+    is_strict: bool,
 }
 
 /// Responds with 502 if the other agent is at fault.
@@ -271,7 +277,7 @@ async fn fetch(
     let mut archive = redemption.send().await?;
     let (sender, chunks) = mpsc::channel(CHUNKS_MAX);
     let work_dir = agent.work_dir.clone();
-    let promises = agent.promises(&[]).await;
+    let promises = agent.promises(&[], order.is_strict).await;
     let stored = on_thread(move || {
         let _permit = permit;
         let store = BackupStore::new(work_dir.root(), &promises);

@@ -93,7 +93,8 @@ impl<'c> Changer<'c, '_, '_> {
     fn describe(&mut self, volume: &Volume) -> Result<Replaced, Failure> {
         let agent = self.agent(&volume.agent_id)?;
         let is_unknown = |one: &Volume| one.app_id == volume.app_id && one.state == "unknown";
-        let expires = !self.listed.keeps_replaced && !self.all.iter().any(is_unknown);
+        let may_expire = !self.listed.keeps_replaced || self.listed.expires_own;
+        let expires = may_expire && !self.all.iter().any(is_unknown);
         Ok(Replaced {
             id: volume.id.clone(),
             host: volume.place(),

@@ -8,6 +8,7 @@ use http_body_util::{BodyExt, Full, Limited};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::io;
+use std::sync::Arc;
 use tepui_core::time::Wall;
 use tepui_http::secure::{Expect, connect};
 use tepui_http::{Link, encoded};
@@ -23,10 +24,20 @@ use tokio::time::{sleep, timeout};
 /// The maximum response size, enough for the 10,000 backups that an agent may have.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
 
-/// `scheduler` is the framework's name, and `master` the leader's address.
+/// The scheduler that makes the calls.
+#[derive(Clone, Debug)]
+pub struct Caller {
+    /// The framework's name, which marks this scheduler's backups on the agents.
+    pub name: Arc<str>,
+    /// Whether agents apply the rules of 0.4.0 to its backups: they leave volumes their unused
+    /// space, and fail a command if any part of a pipeline fails.
+    pub is_strict: bool,
+}
+
+/// `master` is the leader's address.
 pub async fn make(
     call: &AgentCall,
-    scheduler: &str,
+    scheduler: &Caller,
     master: Option<&str>,
 ) -> Result<AgentResponse, AgentError> {
     if !call.delay.is_zero() {
@@ -34,7 +45,7 @@ pub async fn make(
     }
     let (method, path, body) = match &call.request {
         AgentRequest::InPlace(repository, work) => {
-            let (path, order) = place::order(master, repository, work).await?;
+            let (path, order) = place::order(scheduler, master, repository, work).await?;
             (Method::POST, path, json!(order))
         }
         request => encode(request, scheduler),
@@ -95,11 +106,14 @@ fn exchange_path(transfer: &Transfer, from: &ExchangedVolume) -> String {
     path
 }
 
-pub(super) fn command_of(command: &BackupCommand) -> api::Command {
-    api::Command {
-        task_id: command.task_id.to_string(),
-        text: command.text.clone(),
-        timeout_seconds: u32::try_from(command.timeout.as_secs()).unwrap_or(u32::MAX),
+impl Caller {
+    pub(super) fn command(&self, command: &BackupCommand) -> api::Command {
+        api::Command {
+            task_id: command.task_id.to_string(),
+            text: command.text.clone(),
+            timeout_seconds: u32::try_from(command.timeout.as_secs()).unwrap_or(u32::MAX),
+            is_strict: self.is_strict,
+        }
     }
 }
 
@@ -107,11 +121,15 @@ fn address_of(agent: &Agent) -> String {
     agent_address(&agent.hostname, agent.port)
 }
 
-fn encode(request: &AgentRequest, scheduler: &str) -> (Method, String, Value) {
+fn encode(request: &AgentRequest, scheduler: &Caller) -> (Method, String, Value) {
+    let command_of = |command| scheduler.command(command);
     let archive = |id: &str| format!("/backups/archive?id={}", encoded(id));
     let fill = |volumes| format!("/volumes/fill?{}", volumes_query(volumes));
     match request {
-        AgentRequest::ListBackups => (Method::GET, "/backups".into(), Value::Null),
+        AgentRequest::ListBackups => {
+            let path = format!("/backups?strict={}", scheduler.is_strict);
+            (Method::GET, path, Value::Null)
+        }
         AgentRequest::DeleteBackup(id) => (Method::DELETE, archive(id), Value::Null),
         AgentRequest::ExportVolumes {
             volumes,
@@ -135,7 +153,7 @@ fn encode(request: &AgentRequest, scheduler: &str) -> (Method, String, Value) {
         } => {
             let body = json!({
                 "label": {
-                    "scheduler": scheduler,
+                    "scheduler": &*scheduler.name,
                     "volume": &*label.volume,
                     "serial": label.serial,
                     "taken_at": label.taken_at.0,
@@ -144,6 +162,7 @@ fn encode(request: &AgentRequest, scheduler: &str) -> (Method, String, Value) {
                 "ticket": export.ticket,
                 "wait_seconds": wait.as_secs(),
                 "has_command": has_command,
+                "is_strict": scheduler.is_strict,
             });
             (Method::PUT, archive(&label.id), body)
         }

@@ -7,7 +7,7 @@ pub mod place;
 pub use calls::filling_query;
 
 use crate::instance::{Instance, Leader, Subscription};
-use std::sync::Arc;
+use calls::Caller;
 use std::time::Duration;
 use tepui_core::time::Time;
 use tepui_core::wire;
@@ -16,6 +16,7 @@ use tepui_services::{
     Reply, Request, Services,
 };
 use tepui_spawn::SpawnBoxed;
+use tepui_workload::Defaults;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep};
 
@@ -25,9 +26,12 @@ const EVENTS_MAX: usize = 10_000;
 
 /// Starts a tokio task that works whenever `instance` is the leader. `scheduler` is the framework's
 /// name, which marks this scheduler's backups on the agents.
-pub fn start(instance: &Instance<Services>, scheduler: &str) {
+pub fn start(instance: &Instance<Services>, scheduler: &str, defaults: Defaults) {
     let instance = instance.clone();
-    let scheduler: Arc<str> = scheduler.into();
+    let scheduler = Caller {
+        name: scheduler.into(),
+        is_strict: defaults.has_0_4(),
+    };
     tepui_spawn::spawn(async move {
         let mut activity = instance.activity(INTERVAL);
         while instance.statuses().has_changed().is_ok() {
@@ -42,7 +46,7 @@ pub fn start(instance: &Instance<Services>, scheduler: &str) {
 struct Driver {
     instance: Instance<Services>,
     term: u64,
-    scheduler: Arc<str>,
+    scheduler: Caller,
     began: Instant,
     jobs: AgentJobs,
     running: JoinSet<Result<AgentResponse, AgentError>>,
@@ -51,13 +55,13 @@ struct Driver {
 }
 
 impl Driver {
-    fn new(instance: &Instance<Services>, term: u64, scheduler: &Arc<str>) -> Driver {
+    fn new(instance: &Instance<Services>, term: u64, scheduler: &Caller) -> Driver {
         Driver {
             instance: instance.clone(),
             term,
-            scheduler: Arc::clone(scheduler),
+            scheduler: scheduler.clone(),
             began: Instant::now(),
-            jobs: AgentJobs::new(scheduler),
+            jobs: AgentJobs::new(&scheduler.name),
             running: JoinSet::new(),
             calls: Vec::new(),
         }
@@ -149,7 +153,7 @@ impl Driver {
             match effect {
                 JobEffect::Call(call) => {
                     let id = call.id;
-                    let scheduler = Arc::clone(&self.scheduler);
+                    let scheduler = self.scheduler.clone();
                     let master = self.instance.status().master;
                     let made =
                         async move { calls::make(&call, &scheduler, master.as_deref()).await };

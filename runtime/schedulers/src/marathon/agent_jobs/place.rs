@@ -1,6 +1,6 @@
 //! The calls to the leading master about the place for backups, and the orders for agents there.
 
-use super::calls::{command_of, filling_query, volumes_query};
+use super::calls::{Caller, filling_query, volumes_query};
 use crate::instance::Status;
 use axum::http::StatusCode;
 use http_body_util::{BodyExt, Limited};
@@ -99,11 +99,13 @@ pub(super) async fn save_state(
 
 /// The path and the body of the request that orders `work` from an agent.
 pub(super) async fn order(
+    scheduler: &Caller,
     master: Option<&str>,
     repository: &Repository,
     work: &PlaceWork,
 ) -> Result<(String, Order), AgentError> {
     let access = call_master(master, api::ACCESS, &repository.name(), ACCESS_TIMEOUT).await?;
+    let command_of = |command| scheduler.command(command);
     let mut query = String::new();
     let work = match work {
         PlaceWork::List => Work::List,

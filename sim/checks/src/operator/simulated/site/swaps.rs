@@ -11,6 +11,11 @@ use tepui_services::{Retention, Services, VolumeProcedure, VolumeState};
 const KEPT_MILLIS_MIN: i64 = 24 * 3600 * 1000;
 
 impl SiteOperator {
+    /// Whether the cluster's defaults let this volume expire after other data has replaced it.
+    pub(super) fn lets_outdated_expire(&self, key: &str) -> bool {
+        !self.defaults.has_0_4() && !matches!(owner_of_key(key), Owner::Volume(_))
+    }
+
     /// Checks an operation that has just entered the phase `Starting`.
     pub(super) fn check_swap(&self, cx: &Context<'_>, id: &str) -> Verdict {
         let one = &self.operations[id];
@@ -39,11 +44,11 @@ impl SiteOperator {
                 continue;
             };
             let is_restore = matches!(one.order.work, Work::Restore { .. });
+            let must_stay = is_restore && !self.lets_outdated_expire(key);
             let is_wrong = match kept.retention {
-                _ if is_restore && old.kept_for.is_some() => true,
+                _ if must_stay && old.kept_for.is_some() => true,
                 Retention::Timed => {
-                    is_restore
-                        || (kept.kept).is_some_and(|(at, end)| end.0 - at.0 < KEPT_MILLIS_MIN)
+                    must_stay || (kept.kept).is_some_and(|(at, end)| end.0 - at.0 < KEPT_MILLIS_MIN)
                 }
                 Retention::Indefinite => old.kept_for.is_some() && !one.is_spoiled(),
                 _ => false,
