@@ -83,6 +83,11 @@ impl<'a> Frame<'a> {
         }
     }
 
+    /// The page of the manual that explains this one, without its ending.
+    pub fn manual(&self) -> &'static str {
+        super::manual::page_for(self.request.path)
+    }
+
     /// The name of the logged-in user.
     pub fn user(&self) -> Option<&str> {
         if !self.request.policy.is_logged_in() {

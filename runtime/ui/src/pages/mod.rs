@@ -6,6 +6,7 @@ pub mod agents;
 pub mod files;
 mod frame;
 pub mod frameworks;
+mod manual;
 pub mod operations;
 pub mod others;
 pub mod overview;

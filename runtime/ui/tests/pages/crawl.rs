@@ -130,7 +130,7 @@ fn check_tag(page: &str, tag: &Tag, ids: &BTreeSet<&str>) {
             "{page}: {tag:?}"
         );
         if ["href", "src", "action"].contains(&&**name) {
-            let is_known = ["/ui/", "/tepui/v1", "http://", "https://", "#"];
+            let is_known = ["/ui/", "/manual/", "/tepui/v1", "http://", "https://", "#"];
             let is_known =
                 value.is_empty() || is_known.iter().any(|start| value.starts_with(start));
             assert!(is_known, "{page} links to {value}");

@@ -5,6 +5,7 @@ pub mod agents;
 pub mod files;
 pub mod forms;
 pub mod frameworks;
+mod manual;
 pub mod metrics;
 pub mod pages;
 pub mod tasks;
@@ -78,6 +79,8 @@ pub fn router(master: &MasterHttp) -> Routes {
         .merge(with_old_name("/files/debug", any(files::debug)))
         .route("/", any(webui::index))
         .route("/master/", any(webui::index))
+        .route("/manual/", any(manual::index))
+        .route("/manual/{*path}", any(manual::page))
         .route("/logging/toggle", any(logging))
         .route("/system/stats.json", any(system_page))
         .route("/master/mesos.{message}", any(libprocess_message))

@@ -8,7 +8,7 @@ use std::path::{Component, Path as FilePath, PathBuf};
 use tepui_process::http::ending;
 use tepui_process::http::reply::not_found;
 
-/// The largest file that is served. The files of Mesos' web UI are far smaller.
+/// The largest file that is served. The manual's search index has about half that size.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// Handles `/`.
@@ -40,7 +40,7 @@ async fn below(master: &MasterHttp, directory: &str, path: &str) -> Response {
 }
 
 /// The path of a file in `directory`, or `None` if `path` leads out of it.
-fn within(directory: &FilePath, path: &str) -> Option<PathBuf> {
+pub(super) fn within(directory: &FilePath, path: &str) -> Option<PathBuf> {
     let path = FilePath::new(path);
     let inside = path
         .components()
@@ -48,12 +48,13 @@ fn within(directory: &FilePath, path: &str) -> Option<PathBuf> {
     inside.then(|| directory.join(path))
 }
 
-async fn serve(file: PathBuf) -> Response {
+pub(super) async fn serve(file: PathBuf) -> Response {
     let kind = match file.extension().and_then(|name| name.to_str()) {
         Some("html") => "text/html",
         Some("js") => "text/javascript",
         Some("css") => "text/css",
         Some("json") => "application/json",
+        Some("txt" | "csv") => "text/plain; charset=utf-8",
         Some("png") => "image/png",
         Some("svg") => "image/svg+xml",
         Some("ico") => "image/x-icon",
