@@ -24,31 +24,24 @@ pub enum Command {
     /// Show cluster health, the leader and resource usage.
     Status(Box<status::Flags>),
     /// List apps and pods, or show one in detail. They are managed by `tepui service`.
-    #[command(alias = "app")]
     Apps(Box<schedulers::Apps>),
     /// List jobs, or show one in detail. They are managed by `tepui cron`. Times are in UTC.
-    #[command(alias = "job")]
     Jobs(Box<schedulers::Jobs>),
     /// Submit batch work, and list the queue. Work waits there until it can run. Times are in UTC.
     Queue(Box<scheduled::queue::Flags>),
     #[command(flatten)]
     Scheduled(Scheduled),
     /// List and manage persistent volumes. Subcommands save, restore, recover, move and wipe them.
-    #[command(alias = "volume")]
     Volumes(Box<volumes::Flags>),
     /// Show or set the place outside the cluster for backups of volumes and of the cluster's state.
     Backups(Box<crate::act::backups::Flags>),
     /// List tasks, or show one in detail. Finished tasks are included.
-    #[command(alias = "task")]
     Tasks(Box<tasks::Flags>),
     /// List agents, or show one in detail.
-    #[command(aliases = ["nodes", "node", "slaves"])]
     Agents(Box<agents::Flags>),
     /// List frameworks, or show one in detail.
-    #[command(alias = "framework")]
     Frameworks(Box<frameworks::Flags>),
     /// List roles, or show one in detail. Shows their quotas, weights and shares.
-    #[command(alias = "role")]
     Roles(Box<roles::Flags>),
     /// List outstanding offers, oldest first.
     Offers(Box<offers::Flags>),
@@ -91,7 +84,6 @@ pub enum Command {
     Rebalance(Box<rebalance::Flags>),
     /// List, watch and cancel operations. These are drains, moves and other changes of several
     /// steps, which the cluster finishes even if their command ends.
-    #[command(alias = "operation")]
     Operations(Box<operations::Flags>),
     /// Disable scheduling on agents. Their tasks keep running.
     Deactivate(Box<change::Agents>),
@@ -106,18 +98,14 @@ pub enum Command {
     /// Show or schedule maintenance windows.
     Maintenance(Box<maintenance::Maintenance>),
     /// Manage secrets and configuration files for apps and jobs.
-    #[command(alias = "secrets")]
     Secret(Box<crate::act::secrets::Flags>),
     /// Send a message to a webhook, Slack or ntfy when a problem begins or ends.
-    #[command(alias = "notifications")]
     Notify(Box<crate::act::notify::Flags>),
     /// Show or enable the cluster network. On it, apps reach each other by name.
     Network(Box<network::Flags>),
     /// List, add and remove the hosts that run a load balancer.
-    #[command(alias = "balancers")]
     Balancer(Box<balancer::Flags>),
     /// List the published domains and their certificates. Times are in UTC.
-    #[command(alias = "domain")]
     Domains(Box<domains::Flags>),
     /// Show or enable automatic certificates from an ACME CA, such as Let's Encrypt.
     Acme(Box<acme::Flags>),
@@ -132,7 +120,6 @@ pub enum Command {
     /// Call Mesos' operator API, or request any API path.
     Api(Box<raw::Api>),
     /// Manage named clusters and switch between them.
-    #[command(alias = "contexts")]
     Context(program::Flags),
     /// Print a shell completion script.
     Completion(completion::Completion),
@@ -222,6 +209,19 @@ pub fn run(command: &Command, around: &mut Environment<'_>) -> u8 {
         let _ = writeln!(around.errors, "tepui: {}", failure.message);
     }
     failure.code
+}
+
+/// Whether a command that only reads prints anything. Its output is discarded.
+///
+/// # Errors
+/// If it fails for another reason than that it has found nothing that the user may see.
+pub(crate) fn prints(command: &Command, around: &mut Environment<'_>) -> Result<bool, Failure> {
+    let captured = around.capture(&mut |around| dispatch(command, around));
+    match captured.result {
+        Ok(()) => Ok(!captured.out.is_empty()),
+        Err(failure) if [code::MISSING, code::REFUSED].contains(&failure.code) => Ok(false),
+        Err(failure) => Err(failure),
+    }
 }
 
 /// Opens a session with the cluster that the flags name.

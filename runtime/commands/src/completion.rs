@@ -5,6 +5,7 @@
 
 use crate::contexts::{Contexts, To, target_within};
 use crate::failure::Failure;
+use crate::grammar;
 use crate::list::{ListRequest, first, term};
 use crate::session::Session;
 use crate::things::{agents, frameworks, offers, operations, roles, tasks, volumes};
@@ -174,7 +175,12 @@ pub fn candidates(around: &mut Environment<'_>, flags: &Words) -> Result<(), Fai
     };
     let current = words.last().cloned().unwrap_or_default();
     let mut program = all_marked((around.program)());
-    let arguments: Vec<OsString> = words.iter().map(OsString::from).collect();
+    let mut arguments: Vec<OsString> = words.iter().map(OsString::from).collect();
+    if let [_, typed @ .., _] = &arguments[..]
+        && let Ok(meant) = grammar::translate(typed).meant
+    {
+        arguments.splice(1..words.len() - 1, meant);
+    }
     let index = arguments.len().saturating_sub(1);
     // Treat an error as an empty list of candidates. The shell then falls back to completing file
     // names.

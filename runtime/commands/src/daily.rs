@@ -46,6 +46,15 @@ pub fn run(command: &Command, program: fn() -> clap::Command) -> Result<ExitCode
     within(program, &mut |around| crate::run(command, around)).map(ExitCode::from)
 }
 
+/// Whether a command that only reads prints anything. Its output is discarded.
+///
+/// # Errors
+/// If the cluster cannot answer.
+pub fn prints(command: &Command) -> Result<bool, Failure> {
+    let mut probe = |around: &mut Environment<'_>| crate::command::prints(command, around);
+    Ok(within(clap::Command::default, &mut probe)??)
+}
+
 /// Sends a GET request for a path to the leader, and returns the body.
 pub type Get<'a> = &'a mut dyn FnMut(&str) -> Result<Vec<u8>, Failure>;
 

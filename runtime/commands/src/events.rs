@@ -24,7 +24,7 @@ pub struct Flags {
     /// Words to search for, or filter terms such as by:ana.
     words: Vec<String>,
     /// Keep printing new events as they happen.
-    #[arg(short, long)]
+    #[arg(short, long, alias = "watch", short_alias = 'w')]
     follow: bool,
     /// Only show events since this time, such as 1h, 14:05 or 2026-12-17T14:05Z (UTC).
     #[arg(long, value_name = "TIME")]

@@ -16,6 +16,7 @@ use tepui_core::frameworks::TaskTemplate;
 use tepui_core::frameworks::execute::{self, Execute, InstanceState};
 use tepui_core::ids::TaskId;
 use tepui_core::model::{Capabilities, CommandInfo, FrameworkInfo, Wants};
+use tepui_core::resources::written;
 use tepui_core::resources::{Resources, Role};
 use tepui_core::scheduler::{Config, Exit, FrameworkNode, Input, LinkEnd, Notice};
 use tepui_core::wire;
@@ -106,12 +107,13 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
 impl Flags {
     fn resources(&self) -> Result<Resources, Failure> {
         // Ports in --resources override those that --publish implies.
-        let ports = if self.resources.contains("ports:") {
+        let given = written::in_mesos_form(&self.resources);
+        let ports = if given.contains("ports:") {
             None
         } else {
             self.container.ports()
         };
-        let text = [&self.resources, ports.as_deref().unwrap_or_default()].join(";");
+        let text = [&given, ports.as_deref().unwrap_or_default()].join(";");
         let parsed = Resources::parse(text.trim_end_matches(';'), &Role::any());
         let resources = parsed.map_err(|error| Failure::usage(format!("--resources: {error}")))?;
         match waiting::misspelt(&resources) {

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | [`world`](World) | the environment: masters, a clock and a terminal |
 //! | `command` | the commands |
+//! | [`grammar`] | the nouns and verbs that stand for them |
 //! | `contexts` | selecting a cluster |
 //! | [`credentials`] | selecting a token for a secure cluster |
 //! | `admin` | tokens, principals, hosts, the CA, the audit log |
@@ -43,6 +44,7 @@ pub mod execute;
 mod failure;
 mod files;
 mod find;
+pub mod grammar;
 mod leader;
 mod list;
 mod logs;

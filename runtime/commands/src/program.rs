@@ -2,10 +2,12 @@
 
 use crate::contexts::{Context, Contexts};
 use crate::failure::{Failure, code};
+use crate::list::{Format, Only, Output, refuse_before_subcommand};
 use crate::table::{Head, Table};
-use crate::text::{command, plain};
+use crate::text::{command, json_line, plain};
 use crate::world::Environment;
 use clap::{Args, Subcommand};
+use serde_json::json;
 use std::fs;
 use std::path::PathBuf;
 
@@ -14,12 +16,22 @@ use std::path::PathBuf;
 pub struct Flags {
     #[command(subcommand)]
     verb: Option<Verb>,
+    #[command(flatten)]
+    list: ListFlags,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Args)]
+struct ListFlags {
+    #[command(flatten)]
+    output: Output,
+    #[command(flatten)]
+    only: Only,
 }
 
 #[derive(Clone, Debug, Subcommand)]
 enum Verb {
     /// List the contexts. A star marks the current one.
-    List,
+    List(ListFlags),
     /// Add a named cluster. The first context that you add becomes the current one.
     Add {
         name: String,
@@ -28,6 +40,9 @@ enum Verb {
         /// Require the context's name to be typed before every change.
         #[arg(long)]
         protect: bool,
+        /// Refuse to replace a context with the same name.
+        #[arg(long = "only_new")]
+        only_new: bool,
     },
     /// Set the current context.
     Use {
@@ -45,12 +60,26 @@ pub fn context(around: &mut Environment<'_>, flags: &Flags) -> Result<(), Failur
     let settings = around.settings.clone();
     let mut file = Contexts::read(settings.as_deref())?;
     let unknown = |name: &str| Failure::missing(format!("there is no context {name}"));
-    let text = match flags.verb.as_ref().unwrap_or(&Verb::List) {
-        Verb::List => return list(around, &file),
+    let Some(verb) = &flags.verb else {
+        return list(around, &file, &flags.list);
+    };
+    refuse_before_subcommand(&flags.list)?;
+    let text = match verb {
+        Verb::List(flags) => return list(around, &file, flags),
+        Verb::Add {
+            name,
+            only_new: true,
+            ..
+        } if file.contexts.contains_key(name) => {
+            let text =
+                format!("the context {name} exists already: `tepui context add` replaces it");
+            return Err(Failure::new(code::FAILED, plain(&text).into_owned()));
+        }
         Verb::Add {
             name,
             masters,
             protect,
+            ..
         } => {
             let context = Context {
                 master: masters.clone(),
@@ -82,7 +111,27 @@ pub fn context(around: &mut Environment<'_>, flags: &Flags) -> Result<(), Failur
     Ok(writeln!(around.out, "{}", plain(&text))?)
 }
 
-fn list(around: &mut Environment<'_>, file: &Contexts) -> Result<(), Failure> {
+fn list(around: &mut Environment<'_>, file: &Contexts, flags: &ListFlags) -> Result<(), Failure> {
+    let mut contexts = Vec::from_iter(&file.contexts);
+    flags
+        .only
+        .retain(&mut contexts, "context", |(own, _), name| *own == name)?;
+    let format = flags.output.format();
+    if matches!(format, Format::Json | Format::Name) {
+        for (name, context) in contexts {
+            let row = json!({
+                "name": name,
+                "master": context.master,
+                "protect": context.protect,
+                "current": file.current.as_ref() == Some(name),
+            });
+            match format {
+                Format::Json => writeln!(around.out, "{}", json_line(&row.to_string()))?,
+                _ => writeln!(around.out, "{}", plain(name))?,
+            }
+        }
+        return Ok(());
+    }
     if file.contexts.is_empty() {
         writeln!(
             around.errors,
@@ -95,9 +144,12 @@ fn list(around: &mut Environment<'_>, file: &Contexts) -> Result<(), Failure> {
         is_number: false,
     };
     let heads = ["", "CONTEXT", "MASTERS", "NOTE"].map(head).to_vec();
-    let screen = around.screen.map(|screen| screen.columns);
+    let screen = match format {
+        Format::Wide => None,
+        _ => around.screen.map(|screen| screen.columns),
+    };
     let mut table = Table::new(heads, screen, around.has_colour);
-    let rows = file.contexts.iter().map(|(name, context)| {
+    let rows = contexts.into_iter().map(|(name, context)| {
         let star = if file.current.as_ref() == Some(name) {
             "*"
         } else {

@@ -1,5 +1,6 @@
 //! The environment that the commands run in: masters, a clock and a terminal.
 
+use crate::failure::Failure;
 use std::fmt;
 use std::io::{Read, Write};
 use std::path::PathBuf;
@@ -141,7 +142,43 @@ pub struct Environment<'a> {
     /// completions and man pages are generated from it.
     pub program: fn() -> clap::Command,
     /// The list, `apps` or `jobs`, whose scheduler has failed to answer, and that failure.
-    pub unanswered: Option<(&'static str, crate::failure::Failure)>,
+    pub unanswered: Option<(&'static str, Failure)>,
+}
+
+/// What some work has printed, and how it has ended.
+pub(crate) struct Captured {
+    pub out: Vec<u8>,
+    pub errors: Vec<u8>,
+    pub result: Result<(), Failure>,
+}
+
+impl Environment<'_> {
+    /// Runs `work` with its output and its hints in memory.
+    pub(crate) fn capture(
+        &mut self,
+        work: &mut dyn FnMut(&mut Environment<'_>) -> Result<(), Failure>,
+    ) -> Captured {
+        let mut out = Vec::new();
+        let mut errors = Vec::new();
+        let mut inner = Environment {
+            world: &mut *self.world,
+            out: &mut out,
+            errors: &mut errors,
+            screen: self.screen,
+            has_colour: self.has_colour,
+            settings: self.settings.clone(),
+            mesos_master: self.mesos_master.clone(),
+            program: self.program,
+            unanswered: None,
+        };
+        let result = work(&mut inner);
+        self.unanswered = inner.unanswered;
+        Captured {
+            out,
+            errors,
+            result,
+        }
+    }
 }
 
 impl fmt::Debug for Environment<'_> {

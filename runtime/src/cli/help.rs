@@ -1,7 +1,8 @@
-//! The top-level help, and suggestions for users who type the commands of other tools.
+//! The top-level help, and the verbs in the help of a noun.
 
 use clap::Command;
 use std::fmt::Write;
+use tepui_commands::grammar::Noun;
 
 /// The commands for everyday use, in the groups in which `tepui --help` lists them.
 const DAILY_GROUPS: [(&str, &str); 3] = [
@@ -19,7 +20,7 @@ const DAILY_GROUPS: [(&str, &str); 3] = [
 /// The line that the help prints after the commands in [`DAILY_GROUPS`]. It tells the user how to
 /// list all commands.
 const HOW_TO_LIST_ALL: &str =
-    "\nThese are the most common commands. `tepui help --all` lists all.\n";
+    "\nNouns take list, show, create and delete. `tepui help --all` lists all commands.\n";
 
 /// All commands, by what a user wants to do. A test checks that none is missing.
 pub(super) const ALL_GROUPS: [(&str, &str); 10] = [
@@ -53,35 +54,14 @@ pub(super) const ALL_GROUPS: [(&str, &str); 10] = [
     ("Your terminal", "context completion schema man"),
 ];
 
-/// Command names that users know from Mesos, Marathon and other tools, each with the equivalent
-/// `tepui` command.
-const FOREIGN_COMMANDS: [(&str, &str); 13] = [
-    ("slave", "agent"),
-    ("marathon", "service"),
-    ("chronos", "cron"),
-    ("ps", "tasks"),
-    ("apply", "run"),
-    ("deploy", "run"),
-    ("delete", "destroy"),
-    ("rm", "destroy"),
-    ("up", "run"),
-    ("down", "destroy"),
-    ("inspect", "apps"),
-    ("stats", "top"),
-    ("cordon", "deactivate"),
-];
-
 const WIDTH: usize = 100;
 
 /// The column at which the descriptions of commands begin in the help text.
 const INDENT: usize = 20;
 
 /// Whether the first arguments ask for the list of all commands.
-pub(super) fn asks_for_all(words: &[String]) -> bool {
-    match words {
-        [first, second] => ["help", "--help", "-h"].contains(&first.as_str()) && second == "--all",
-        _ => false,
-    }
+pub(super) fn asks_for_all(words: &[&str]) -> bool {
+    matches!(words, ["help" | "--help" | "-h", "--all"])
 }
 
 /// Configures the help text to list only the commands for everyday use.
@@ -135,38 +115,36 @@ fn entry(command: &Command) -> String {
     text + "\n"
 }
 
-/// A suggestion of what to type instead, if `words` are a command that users know from another
-/// tool.
-pub(super) fn advice(words: &[String]) -> Option<String> {
-    // `tepui agent` runs an agent, but users of other tools expect `agent list` to list the agents.
-    if let [first, second] = words
-        && first == "agent"
-        && ["list", "ls", "get"].contains(&second.as_str())
-    {
-        return Some(
-            "did you mean 'tepui agents'? 'tepui agent' runs an agent on this host".into(),
-        );
+/// Adds the verbs of a noun to the help of its command.
+pub(super) fn with_verbs(command: Command) -> Command {
+    let name = command.get_name();
+    let Some(noun) = Noun::named(name).filter(|noun| noun.command == name) else {
+        return command;
+    };
+    let mut text = String::new();
+    for (verb, target) in noun.forms() {
+        let form = format!("{name} {verb}");
+        if form != target {
+            let _ = write!(
+                text,
+                "
+  tepui {form:20} runs `tepui {target}`"
+            );
+        }
     }
-    let first = words.first()?;
-    if first == "stop" {
-        return Some(String::from(
-            "there is no command 'stop'. To stop\n  \
-             an app and keep it:  tepui scale APP 0\n  \
-             one task:            tepui kill TASK\n  \
-             a job's run:         tepui abort JOB\n  \
-             Tepui on this host:  systemctl stop tepui.target, or Ctrl-C where it runs",
-        ));
-    }
-    let (_, ours) = FOREIGN_COMMANDS
-        .iter()
-        .find(|(theirs, _)| theirs == first)?;
-    Some(format!(
-        "there is no command '{first}': did you mean 'tepui {ours}'?"
-    ))
+    let own = command.get_after_help().map(|own| {
+        format!(
+            "{own}
+
+"
+        )
+    });
+    let own = own.unwrap_or_default();
+    command.after_help(format!("{own}Also:{text}"))
 }
 
 #[test]
-fn every_command_is_in_one_group_and_advice_hides_none() {
+fn every_command_is_in_one_group() {
     let program = <super::Arguments as clap::CommandFactory>::command();
     for command in program.get_subcommands().filter(|one| !one.is_hide_set()) {
         let names = ALL_GROUPS.iter().flat_map(|(_, names)| names.split(' '));
@@ -175,10 +153,6 @@ fn every_command_is_in_one_group_and_advice_hides_none() {
     }
     for name in DAILY_GROUPS.iter().flat_map(|(_, names)| names.split(' ')) {
         assert!(program.find_subcommand(name).is_some(), "{name}");
-    }
-    for (theirs, ours) in FOREIGN_COMMANDS {
-        assert!(program.find_subcommand(theirs).is_none(), "{theirs}");
-        assert!(program.find_subcommand(ours).is_some(), "{ours}");
     }
     tepui_render::with_both_spellings(program).debug_assert();
 }

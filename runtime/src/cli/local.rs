@@ -17,6 +17,7 @@ use std::time::Duration;
 use tepui_agent::cli::detect;
 use tepui_agent::container::watchdog;
 use tepui_core::allocator::AgentOrder;
+use tepui_core::resources::written;
 use tepui_isolation::cgroup::Bounds;
 use tepui_process::cli::flags::Logging;
 use tepui_process::cli::process::{self, WorkDirLock};
@@ -62,7 +63,7 @@ pub struct Flags {
     pub(crate) resources: Option<String>,
     /// The order in which agents are offered: random, firstfit, bestfit, worstfit, dotprod,
     /// gpupacking, fgd, fgdx or fgdq40. A new cluster uses gpupacking, so the default applies only
-    /// to a --work_dir from release 0.2.0 [default: random].
+    /// to a --work-dir that was created without it [default: random].
     #[arg(long = "agent_order", env = "TEPUI_AGENT_ORDER")]
     pub(crate) agent_order: Option<AgentOrder>,
     /// The directory for all files [default: a temporary directory, deleted on exit].
@@ -218,7 +219,7 @@ impl Flags {
             // may already include ports.
             let is_plain = !resources.contains("ports") && !resources.contains(['[', '/']);
             return match is_plain {
-                true => format!("{resources};{ports}"),
+                true => format!("{};{ports}", written::in_mesos_form(resources)),
                 false => resources.clone(),
             };
         }

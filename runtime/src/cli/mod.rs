@@ -17,11 +17,11 @@ mod tools;
 
 use clap::{Arg, CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::env::var_os;
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::process::ExitCode;
 use tepui_agent::container::watchdog;
 use tepui_commands::Scheduled;
-use tepui_commands::{daily, exec, execute};
+use tepui_commands::{code, daily, exec, execute, grammar};
 use tepui_discovery::dns::cluster as name_server;
 use tepui_isolation::launch::{HELPER, helper};
 use tepui_process::cli::{Failure, logging, report};
@@ -69,7 +69,7 @@ enum Command {
     Masters(Box<masters::Flags>),
     /// Run one agent on this host.
     Agent(Box<tepui_agent::cli::Flags>),
-    /// Check this host for an agent's prerequisites, and show how to fix what is missing.
+    /// Check this host for an agent's prerequisites. Shows how to fix what is missing.
     Doctor(Box<tepui_agent::cli::doctor::Flags>),
     /// Run one instance of the scheduler for apps, with Marathon's API.
     Service(Box<schedulers::service::Flags>),
@@ -128,7 +128,11 @@ pub fn main() -> ExitCode {
     if first == Some(tepui_gang::SHELL) {
         return tepui_gang::shell(&Vec::from_iter(arguments));
     }
-    let result = match parse_arguments().command {
+    let command = match parse_arguments() {
+        Ok(arguments) => arguments.command,
+        Err(failure) => return finish(Err(failure)),
+    };
+    let result = match command {
         Command::Init(flags) => host::init(&flags),
         Command::Join(flags) => host::join(&flags),
         Command::Start(flags) => host::start(&flags),
@@ -158,39 +162,61 @@ const MESOS_COMMANDS: [&str; 6] = ["master", "masters", "agent", "local", "execu
 
 /// Reads the arguments from the command line, or from environment variables if they are missing
 /// there.
-fn parse_arguments() -> Arguments {
-    let words: Vec<String> = std::env::args_os()
-        .skip(1)
-        .take(2)
-        .map(|word| word.to_string_lossy().into())
-        .collect();
-    if let Some(advice) = help::advice(&words) {
-        report(advice);
-        std::process::exit(2);
+fn parse_arguments() -> Result<Arguments, Failure> {
+    let mut line = std::env::args_os();
+    let name = line.next().unwrap_or_default();
+    let line_of = |words: &[OsString]| [std::slice::from_ref(&name), words].concat();
+    let translation = grammar::translate(&Vec::from_iter(line));
+    if let Some(as_name) = translation.as_name
+        && let Ok(arguments) = parse(&line_of(&as_name.words))
+        && let Ok(Arguments {
+            command: Command::Daily(probe),
+        }) = parse(&line_of(&as_name.probe))
+        && daily::prints(&probe)?
+    {
+        report(as_name.note);
+        return Ok(arguments);
     }
-    let first = words.first().map_or("", String::as_str);
-    if let Some(arguments) = parse_scheduled(first) {
-        return arguments;
+    let words = translation.meant.map_err(Failure::usage)?;
+    let arguments = parse(&line_of(&words)).unwrap_or_else(|error| error.exit());
+    if let Some(note) = translation.note {
+        report(note);
     }
-    let command = parser(first);
+    Ok(arguments)
+}
+
+/// Parses a whole command line, which has no nouns and verbs left to translate.
+fn parse(line: &[OsString]) -> Result<Arguments, clap::Error> {
+    let words = line[1..].iter().take(2);
+    let words = Vec::from_iter(words.map(|word| word.to_str().unwrap_or_default()));
+    let first = words.first().copied().unwrap_or_default();
+    if let Some(arguments) = parse_scheduled(first, line) {
+        return Ok(arguments);
+    }
+    let program = parser(first);
     if help::asks_for_all(&words) {
         // Ignore errors, which only mean that the program reading the output has closed the pipe.
-        let _ = help::with_all_commands(command).print_long_help();
+        let _ = help::with_all_commands(program).print_long_help();
         std::process::exit(0);
     }
-    let matches = help::with_daily_commands(command).get_matches();
-    // No error is expected: the matches come from this same command.
-    Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
+    let is_command = first.starts_with(char::is_alphanumeric) && first != "help";
+    if is_command && program.find_subcommand(first).is_none() {
+        let shown = program.get_subcommands().filter(|one| !one.is_hide_set());
+        report(grammar::unknown(&words, shown.map(clap::Command::get_name)));
+        std::process::exit(code::USAGE.into());
+    }
+    let matches = help::with_daily_commands(program).try_get_matches_from(line)?;
+    Arguments::from_arg_matches(&matches)
 }
 
 /// Parses `run` and the other commands for schedulers. Building the parsers of all commands would
 /// take a sixth of a short run. `None` for other commands, and if there is anything to print.
-fn parse_scheduled(first: &str) -> Option<Arguments> {
+fn parse_scheduled(first: &str, line: &[OsString]) -> Option<Arguments> {
     if !Scheduled::has_subcommand(first) {
         return None;
     }
     let program = Scheduled::augment_subcommands(clap::Command::new("tepui"));
-    let matches = prepared(program, first).try_get_matches().ok()?;
+    let matches = prepared(program, first).try_get_matches_from(line).ok()?;
     let scheduled = Scheduled::from_arg_matches(&matches).ok()?;
     let command = Command::Daily(tepui_commands::Command::Scheduled(scheduled));
     Some(Arguments { command })
@@ -210,7 +236,7 @@ fn parser(first: &str) -> clap::Command {
 /// doing that for all commands would slow every start.
 fn prepared(program: clap::Command, first: &str) -> clap::Command {
     let prepare = |command| {
-        let command = spelling::with_dashes(with_variables(command));
+        let command = spelling::with_dashes(with_variables(help::with_verbs(command)));
         tepui_render::with_both_spellings(command)
     };
     if program.get_subcommands().any(|one| one.get_name() == first) {

@@ -94,6 +94,7 @@ impl Nodes {
         let masters = self.masters.iter().map(|name| &*self.variables[*name]);
         command
             .env("TEPUI_MASTER", Vec::from_iter(masters).join(","))
+            .env("TEPUI_HELP_FOR_TESTS", "1")
             .env("XDG_CONFIG_HOME", self.directory().join("config"))
             .current_dir(self.directory())
             .stdin(Stdio::null());

@@ -33,7 +33,7 @@ pub enum OperatorStep {
     RemoveHost(Target, OperationOptions),
     /// Cancels all running operations about hosts.
     CancelOperations {
-        /// Whether their agents are reactivated.
+        /// Whether the agents of the cancelled operations are reactivated.
         reactivate: bool,
     },
     /// Deactivates agents, so that their resources are not offered.
@@ -48,7 +48,7 @@ pub enum OperatorStep {
     MachinesDown(Target),
     /// Brings the machines of these agents back up.
     MachinesUp(Target),
-    /// Adds the host with this number to the registry. Simulated nodes have no certificates, so
+    /// Adds the host with this number to the cluster. Simulated nodes have no certificates, so
     /// this only creates a record and affects no node.
     JoinHost(u64),
     /// Revokes the host with this number.

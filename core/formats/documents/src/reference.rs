@@ -4,6 +4,7 @@
 use crate::keys::{DEFINITION_KINDS, Key, Kind, ObjectKind, TABLE, Type};
 use crate::{read_yaml, unknown_keys};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::fs;
 use std::path::Path;
@@ -50,6 +51,8 @@ fn wrap(key: &Key, object: Value) -> Value {
         json!({ SECRET_ALIAS: object })
     } else if key.value_type.0 == "{group-volume}" {
         json!({ "data": object })
+    } else if key.name == "ulimits" {
+        json!({ "nofile": object })
     } else if key.value_type.entry().is_some() {
         json!({ "PASSWORD": object })
     } else {
@@ -136,7 +139,7 @@ fn describe(value_type: Type) -> String {
         return format!("list, or a single item; each item: {}", describe(item));
     }
     if let Some(item) = value_type.item() {
-        return format!("list; each item: {}", describe(item));
+        return format!("list of {}", describe(item));
     }
     if let Some(entry) = value_type.entry() {
         let map = format!("map; each value: {}", describe(entry));
@@ -165,6 +168,10 @@ fn describe(value_type: Type) -> String {
     names.join(" or ")
 }
 
+fn title(path: &[Step]) -> String {
+    Vec::from_iter(path.iter().map(|step| step.key.name)).join(".")
+}
+
 /// The reference page for one of [`DEFINITION_KINDS`], while it is being generated.
 struct Page {
     kind: Kind,
@@ -172,7 +179,11 @@ struct Page {
     text: String,
     /// The examples on this page that the parser of definitions rejects.
     problems: Vec<String>,
+    /// For each kind of nested object that this page or an earlier one describes, a link to there.
+    described: Described,
 }
+
+type Described = BTreeMap<&'static str, String>;
 
 impl Page {
     /// Adds a section for each key of `object`. `parents` is the path of keys from the top of the
@@ -183,17 +194,30 @@ impl Page {
             path.push(Step { object, key });
             self.add_section(&path);
             // Apps and pods in a group have their own pages.
-            if let Some((name, inner)) = nested(key)
-                && !DEFINITION_KINDS.contains(&name)
-            {
+            let inner = nested(key).filter(|(name, _)| !DEFINITION_KINDS.contains(name));
+            let Some((name, inner)) = inner else { continue };
+            let Some(link) = self.described.get(name) else {
+                let title = title(&path);
+                let anchor = title.to_lowercase().replace('.', "");
+                let link = format!("[`{title}`]({}-fields.md#{anchor})", Type::of(self.kind).0);
+                self.described.insert(name, link);
                 self.add_keys(inner, &path);
-            }
+                continue;
+            };
+            let _ = writeln!(
+                self.text,
+                "
+It has the same keys as {link}."
+            );
+            // Their examples must be valid here too.
+            let length = self.text.len();
+            self.add_keys(inner, &path);
+            self.text.truncate(length);
         }
     }
 
     fn add_section(&mut self, path: &[Step]) {
-        let names: Vec<&str> = path.iter().map(|step| step.key.name).collect();
-        let title = names.join(".");
+        let title = title(path);
         let level = if path.len() == 1 { "##" } else { "###" };
         let key = path[path.len() - 1].key;
         let _ = writeln!(self.text, "\n{level} {title}\n\n{}", key.description);
@@ -238,7 +262,7 @@ impl Page {
     }
 }
 
-fn page(kind: Kind, guide: &str) -> Page {
+fn page(kind: Kind, guide: &str, described: Described) -> Page {
     let name = Type::of(kind).0;
     let root = &TABLE[name];
     let title = name[..1].to_uppercase() + &name[1..];
@@ -261,6 +285,7 @@ fn page(kind: Kind, guide: &str) -> Page {
         root,
         text,
         problems: Vec::new(),
+        described,
     };
     page.add_keys(root, &[]);
     page
@@ -276,8 +301,10 @@ fn the_reference_is_up_to_date_and_its_examples_are_valid() {
         (Kind::Job, "jobs"),
     ];
     let mut problems = Vec::new();
+    let mut described = Described::new();
     for (kind, guide) in pages {
-        let page = page(kind, guide);
+        let page = page(kind, guide, described);
+        described = page.described;
         problems.extend(page.problems);
         let path = directory.join(format!("{}-fields.md", Type::of(kind).0));
         if std::env::var_os("TEPUI_REWRITE").is_some() {

@@ -156,6 +156,14 @@ impl Expanded {
         if (chosen.is_none() || self.is_on_bridge(current)) && self.has_own_runtime() {
             mappings[0]["internal"] = json!(true);
         }
+        // A readiness check finds its port by name, and Marathon's default is this one.
+        let mut checks = self.definition["readinessChecks"]
+            .as_array()
+            .into_iter()
+            .flatten();
+        if checks.any(|check| check["portName"].is_null()) {
+            mappings[0]["name"] = json!("http-api");
+        }
         if self.put("port", "/container/portMappings", mappings) && chosen.is_none() {
             self.put("port", "/networks", json!([{ "mode": "container/bridge" }]));
         }

@@ -12,6 +12,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::str::FromStr;
 use tepui_core::placement::{Dimension, Shape};
+use tepui_core::resources::written;
 
 /// The largest number that is accepted when a task shape is parsed from text.
 const NUMBER_MAX: f64 = 1e12;
@@ -152,7 +153,6 @@ impl Wanted {
     fn read_amount(&mut self, name: &str, text: &str) -> Result<(), String> {
         let part = format!("{name}={text}");
         let wrong = || no_part(&part);
-        let name = usual(name);
         let value = match name {
             "cpus" => parse_cpus(text),
             "mem" | "disk" => parse_mib(text),
@@ -190,16 +190,6 @@ impl Wanted {
     }
 }
 
-/// Translates a Kubernetes resource name to the planner's name for it.
-fn usual(name: &str) -> &str {
-    match name {
-        "cpu" => "cpus",
-        "memory" => "mem",
-        "gpu" | "nvidia.com/gpu" => "gpus",
-        name => name,
-    }
-}
-
 fn no_part(part: &str) -> String {
     format!("'{part}' is not a part of a shape: write cpus=1.5,mem=2GB,count=10")
 }
@@ -210,10 +200,10 @@ impl FromStr for Wanted {
     fn from_str(text: &str) -> Result<Wanted, String> {
         let mut wanted = Wanted::default();
         let mut has_unit = false;
-        for part in text.split(',') {
-            let (name, value) = part.split_once('=').ok_or_else(|| no_part(part))?;
-            wanted.read_part(name.trim(), value.trim())?;
-            has_unit |= usual(name.trim()) == "mem" && value.parse::<f64>().is_err();
+        for part in written::parts(text) {
+            let value = part.value.ok_or_else(|| no_part(part.text))?;
+            wanted.read_part(part.name, value)?;
+            has_unit |= part.name == "mem" && value.parse::<f64>().is_err();
         }
         let Shape {
             cpu_milli,

@@ -21,6 +21,7 @@ mod set;
 mod sum;
 mod value;
 mod volumes;
+pub mod written;
 
 pub use attributes::{Attribute, AttributeValue, Attributes};
 pub use conversion::{Conversion, ConversionError};

@@ -4,7 +4,7 @@ use rustix::thread::sched_getaffinity;
 use std::fs;
 use std::ops::RangeInclusive;
 use std::path::Path;
-use tepui_core::resources::{Reservation, Resources, Role};
+use tepui_core::resources::{Reservation, Resources, Role, written};
 use tepui_isolation::cgroup::Bounds;
 use tepui_mesos::convert::resources;
 use tepui_mesos::{json, v1};
@@ -76,6 +76,7 @@ fn read(text: &str, default_role: &Role) -> Result<(Resources, Vec<String>), Str
         None => text.to_owned(),
     };
     if !text.trim_start().starts_with('[') {
+        let text = written::in_mesos_form(&text);
         let items = text.split(';').map(str::trim);
         let names = items
             .map(|item| item.split([':', '(']).next().unwrap_or_default())

@@ -20,7 +20,7 @@ mod text;
 mod value;
 
 pub use list::{LIMIT, LIMIT_MAX, ListRequest, ResultPage, find};
-pub use parse::{Problem, Query, mebibytes};
+pub use parse::{Problem, Query};
 pub use text::{contains, natural, start};
 pub use value::{Field, Kind, Row, Value};
 

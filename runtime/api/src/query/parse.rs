@@ -222,12 +222,6 @@ pub(super) fn unknown(name: &str, fields: &[Field]) -> String {
     }
 }
 
-/// Parses a size such as `512`, `512m` or `2GiB`, and returns it in MiB.
-#[must_use]
-pub fn mebibytes(text: &str) -> Option<f64> {
-    number(&text.to_ascii_lowercase(), Kind::Size)
-}
-
 fn number(value: &str, kind: Kind) -> Option<f64> {
     let (digits, factor) = match value.trim_end_matches("ib").trim_end_matches('b') {
         text if kind == Kind::Number => (text, 1.0),

@@ -237,7 +237,7 @@ impl<'a> ClaimDescriber<'a> {
             ClaimState::Impossible => {
                 return format!(
                     "{name} ({framework}) can never fit: even if its suitable agents were empty, \
-                     they would lack {wanted}, so nothing is held or stopped for it"
+                     they could not provide {wanted}, so nothing is held or stopped for it"
                 );
             }
             ClaimState::Pending => String::from("the leader has not planned it yet"),

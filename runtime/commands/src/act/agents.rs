@@ -66,8 +66,6 @@ pub struct Agents {
 #[derive(Clone, Debug, Default, Args)]
 #[command(group = clap::ArgGroup::new("waits").multiple(true))]
 pub struct Drain {
-    #[command(flatten)]
-    agents: Agents,
     /// How long each task may take to stop [default: the task's own grace period].
     #[arg(long, value_name = "TIME", value_parser = span)]
     grace: Option<Duration>,
@@ -86,6 +84,8 @@ pub struct Drain {
     /// tasks are stopped.
     #[arg(long, value_name = "TIME", value_parser = span, requires = "waits")]
     timeout: Option<Duration>,
+    #[command(flatten)]
+    agents: Agents,
 }
 
 impl Drain {

@@ -4,6 +4,7 @@ use super::confirm;
 use crate::contexts::To;
 use crate::failure::{Failure, code};
 use crate::list::span;
+use crate::list::{Only, Shown, refuse_before_subcommand};
 use crate::session::Session;
 use crate::table::{Cell, Head, Table};
 use crate::text::{Tone, day_clock, json_line, plain};
@@ -26,11 +27,24 @@ const INPUT_BYTES_MAX: u64 = 64 << 10;
 pub struct Flags {
     #[command(subcommand)]
     verb: Option<Verb>,
+    #[command(flatten)]
+    list: ListFlags,
     /// Skip the confirmation prompt of a protected context. Also requires --context.
     #[arg(short, long, global = true)]
     yes: bool,
     #[command(flatten)]
     pub to: To,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Args)]
+struct ListFlags {
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    shown: Shown,
+    #[command(flatten)]
+    only: Only,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -60,13 +74,12 @@ enum Verb {
         /// Send only critical problems, and no warnings.
         #[arg(long)]
         only_critical: bool,
+        /// Refuse to replace a receiver with the same name.
+        #[arg(long = "only_new")]
+        only_new: bool,
     },
     /// List the receivers, the ping and the silences. No command shows an address.
-    List {
-        /// Print one JSON object.
-        #[arg(long)]
-        json: bool,
-    },
+    List(ListFlags),
     /// Stop sending messages to a receiver.
     Remove {
         /// The receiver's name.
@@ -128,8 +141,12 @@ fn length(seconds: u64) -> String {
 }
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
-    let (request, done) = match flags.verb.clone().unwrap_or(Verb::List { json: false }) {
-        Verb::List { json } => return list(session, json),
+    let Some(verb) = flags.verb.clone() else {
+        return list(session, &flags.list);
+    };
+    refuse_before_subcommand(&flags.list)?;
+    let (request, done) = match verb {
+        Verb::List(flags) => return list(session, &flags),
         Verb::Log { json } => return log(session, json),
         Verb::Test { name } => return test(session, name.as_deref()),
         Verb::Add {
@@ -137,12 +154,14 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
             name,
             format,
             only_critical,
+            only_new,
         } => {
             let url = address(url)?;
             let format = format_of(&url, format)?;
             let name = match name {
+                Some(name) if only_new => unused_name(session, &name)?,
                 Some(name) => name,
-                None => unused_name(session, format)?,
+                None => unused_name(session, word(format))?,
             };
             let request = Request::Add {
                 name: name.clone(),
@@ -267,12 +286,11 @@ const fn word(format: Format) -> &'static str {
 
 /// The name of the format. Fails if it is taken, because only the user can tell whether the new
 /// address replaces that receiver.
-fn unused_name(session: &mut Session<'_, '_>, format: Format) -> Result<String, Failure> {
-    let name = word(format);
+fn unused_name(session: &mut Session<'_, '_>, name: &str) -> Result<String, Failure> {
     if read(session)?.receivers.iter().any(|one| one.name == name) {
         return Err(Failure::usage(format!(
-            "there is a receiver {name} already: add `--name {name}` to replace it, or another \
-             name to keep both"
+            "there is a receiver {name} already: use `tepui notify add URL --name {name}` to \
+             replace it, or another name to keep both"
         )));
     }
     Ok(name.into())
@@ -309,8 +327,19 @@ fn write_json(session: &mut Session<'_, '_>, value: &impl serde::Serialize) -> R
     session.say(format_args!("{}", json_line(&json)))
 }
 
-fn list(session: &mut Session<'_, '_>, as_json: bool) -> Result<(), Failure> {
-    let settings = read(session)?;
+fn list(session: &mut Session<'_, '_>, flags: &ListFlags) -> Result<(), Failure> {
+    flags
+        .shown
+        .list(session, flags.json, &["name"], &mut |session, as_json| {
+            print_list(session, &flags.only, as_json)
+        })
+}
+
+fn print_list(session: &mut Session<'_, '_>, only: &Only, as_json: bool) -> Result<(), Failure> {
+    let mut settings = read(session)?;
+    only.retain(&mut settings.receivers, "receiver", |one, name| {
+        one.name == name
+    })?;
     if as_json {
         return write_json(session, &settings);
     }

@@ -12,6 +12,7 @@ use clap::{Args, Subcommand};
 use tepui_api::act::Act;
 use tepui_api::model::{Amounts, Limit, milli};
 use tepui_api::view::RoleRow;
+use tepui_core::resources::written;
 
 /// Flags of `tepui quota`.
 #[derive(Clone, Debug, Default, Args)]
@@ -82,25 +83,15 @@ fn amounts(text: &str) -> Result<Option<Named>, Failure> {
         let text = format!("write amounts as cpus=4,mem=2g,disk=10g,gpus=1, not {part}");
         Failure::usage(text)
     };
-    let parts = text.split(',').map(|part| {
-        let (name, value) = part.split_once('=').ok_or_else(|| wrong(part))?;
-        let is_size = match name {
-            "cpus" | "gpus" => false,
-            "mem" | "disk" => true,
-            _ => return Err(wrong(part)),
-        };
-        if value == "none" {
-            return Ok((name.to_string(), None));
+    let parts = written::parts(text).into_iter().map(|part| {
+        if !["cpus", "gpus", "mem", "disk"].contains(&part.name) {
+            return Err(wrong(part.text));
         }
-        let number = match is_size {
-            true => tepui_api::query::mebibytes(value),
-            false => value.parse().ok(),
-        };
-        let number = number.ok_or_else(|| wrong(part))?;
-        if !number.is_finite() || number < 0.0 {
-            return Err(wrong(part));
+        match part.amount() {
+            None if part.value == Some("none") => Ok((part.name.to_owned(), None)),
+            Some(number) if number >= 0.0 => Ok((part.name.to_owned(), Some(number))),
+            _ => Err(wrong(part.text)),
         }
-        Ok((name.to_string(), Some(number)))
     });
     Ok(Some(parts.collect::<Result<Named, Failure>>()?))
 }

@@ -3,6 +3,7 @@
 use super::confirm;
 use crate::contexts::To;
 use crate::failure::{Failure, code};
+use crate::list::{Only, Shown, refuse_before_subcommand};
 use crate::session::{Session, encoded};
 use crate::table::{Cell, Head, Table};
 use crate::text::{counted, day_clock, json_line};
@@ -31,7 +32,20 @@ pub struct Flags {
     #[command(subcommand)]
     verb: Option<Verb>,
     #[command(flatten)]
+    list: ListFlags,
+    #[command(flatten)]
     pub to: To,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Args)]
+struct ListFlags {
+    /// Print one JSON object per line.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    shown: Shown,
+    #[command(flatten)]
+    only: Only,
 }
 
 #[derive(Clone, Debug, Subcommand)]
@@ -47,16 +61,15 @@ enum Verb {
         /// Store the content of this file. /dev/stdin keeps the input's final newline.
         #[arg(long, value_name = "PATH")]
         file: Option<PathBuf>,
+        /// Refuse to replace an existing secret.
+        #[arg(long = "only_new")]
+        only_new: bool,
         /// Skip the confirmation prompt of a protected context. Also requires --context.
         #[arg(short, long)]
         yes: bool,
     },
     /// List the secrets, and the apps and jobs that use them. No command shows a value.
-    List {
-        /// Print one JSON object per line.
-        #[arg(long)]
-        json: bool,
-    },
+    List(ListFlags),
     /// Delete a secret. Running tasks keep their copy, and new tasks wait until it exists again.
     Delete {
         #[arg(value_parser = name)]
@@ -74,12 +87,38 @@ fn name(text: &str) -> Result<String, String> {
 }
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
-    match &flags.verb {
-        None => list(session, false),
-        Some(Verb::List { json }) => list(session, *json),
-        Some(Verb::Set { name, file, yes }) => set(session, name, file.as_deref(), *yes),
-        Some(Verb::Delete { name, yes }) => delete(session, name, *yes),
+    let Some(verb) = &flags.verb else {
+        return list(session, &flags.list);
+    };
+    refuse_before_subcommand(&flags.list)?;
+    match verb {
+        Verb::List(flags) => list(session, flags),
+        Verb::Set {
+            name,
+            file,
+            only_new,
+            yes,
+        } => {
+            if *only_new {
+                require_new(session, name)?;
+            }
+            set(session, name, file.as_deref(), *yes)
+        }
+        Verb::Delete { name, yes } => delete(session, name, *yes),
     }
+}
+
+fn require_new(session: &mut Session<'_, '_>, name: &str) -> Result<(), Failure> {
+    let list: List = session.call(api::LIST, None::<&()>)?;
+    let why = if list.secrets.iter().any(|one| one.name == name) {
+        "exists already"
+    } else if !own_rights(session).allows(Action::ViewSecrets, &Object::secret(name)) {
+        "may exist already, and you may not view it"
+    } else {
+        return Ok(());
+    };
+    let text = format!("the secret {name} {why}. To replace it, run: tepui secret set {name}");
+    Err(Failure::new(code::FAILED, text))
 }
 
 fn set(
@@ -184,7 +223,15 @@ pub fn prompt(session: &mut Session<'_, '_>, name: &str) -> Result<Vec<u8>, Fail
     Ok(typed)
 }
 
-fn list(session: &mut Session<'_, '_>, as_json: bool) -> Result<(), Failure> {
+fn list(session: &mut Session<'_, '_>, flags: &ListFlags) -> Result<(), Failure> {
+    flags
+        .shown
+        .list(session, flags.json, &["name"], &mut |session, as_json| {
+            print_list(session, &flags.only, as_json)
+        })
+}
+
+fn print_list(session: &mut Session<'_, '_>, only: &Only, as_json: bool) -> Result<(), Failure> {
     let list: List = session.call(api::LIST, None::<&()>)?;
     let mut users = users(session);
     let now = session.now();
@@ -193,6 +240,10 @@ fn list(session: &mut Session<'_, '_>, as_json: bool) -> Result<(), Failure> {
     let stored = list.secrets.iter().map(|one| (one.name.clone(), Some(one)));
     let mut all: BTreeMap<_, _> = users.keys().map(|name| (name.clone(), None)).collect();
     all.extend(stored);
+    let mut all = Vec::from_iter(all);
+    only.retain(&mut all, "secret", |(name, _), wanted| {
+        name == wanted.trim_start_matches('/')
+    })?;
     for (name, stored) in all {
         let users = users.remove(&name).unwrap_or_default();
         let (version, changed) = stored.map(|one| (one.version, one.changed)).unzip();

@@ -1,8 +1,9 @@
 //! `tepui hosts`: lists, removes, replaces and revokes the hosts of a secure cluster.
 
-use super::{Changing, get, send, time};
+use super::{Asking, Changing, ListFlags, get, send, time};
 use crate::act::hosts::{self, Machine, Question, Removal};
 use crate::failure::Failure;
+use crate::list::{Only, refuse_before_subcommand};
 use crate::session::Session;
 use crate::text::command;
 use clap::{Args, Subcommand};
@@ -18,6 +19,8 @@ Examples:
 pub struct Hosts {
     #[command(subcommand)]
     verb: Option<Verb>,
+    #[command(flatten)]
+    list: ListFlags,
     #[command(flatten)]
     pub(super) how: Changing,
 }
@@ -40,8 +43,11 @@ enum Verb {
 
 impl Hosts {
     pub(super) fn run(&self, session: &mut Session<'_, '_>) -> Result<(), Failure> {
+        if self.verb.is_some() {
+            refuse_before_subcommand(&self.list)?;
+        }
         match &self.verb {
-            None => self.list(session),
+            None => self.list.run(session, &self.how.asking, "id", list),
             Some(Verb::Remove(flags)) => {
                 match hosts::remove(session, flags, self.question(false))? {
                     Some(machine) => self.how.asking.done(session, &removed(&machine)),
@@ -121,33 +127,36 @@ impl Hosts {
         json["done"] = json!(done);
         self.how.asking.show(session, &json, &join)
     }
+}
 
-    fn list(&self, session: &mut Session<'_, '_>) -> Result<(), Failure> {
-        let mut hosts: Vec<ListedHost> = get(session, api::HOSTS)?;
-        hosts.sort_by_key(|host| host.joined);
-        let now = session.now();
-        let titles = [
-            "HOST",
-            "NAMES",
-            "ROLE",
-            "AUTHORITY",
-            "JOINED",
-            "REVOKED",
-            "NAME",
-        ];
-        self.how.asking.list(session, &hosts, titles, |host| {
-            let name = host.name.as_ref().or(host.names.first());
-            [
-                host.id.clone(),
-                host.names.join(","),
-                (host.master).map_or("agent".into(), |number| format!("master {number}")),
-                host.authority.to_string(),
-                time(host.joined, now),
-                host.revoked.map_or("-".into(), |at| time(at, now)),
-                name.cloned().unwrap_or_default(),
-            ]
-        })
-    }
+fn list(session: &mut Session<'_, '_>, only: &Only, asking: &Asking) -> Result<(), Failure> {
+    let mut hosts: Vec<ListedHost> = get(session, api::HOSTS)?;
+    only.retain(&mut hosts, "host", |host, name| {
+        host.id == name || host.name.iter().chain(&host.names).any(|own| own == name)
+    })?;
+    hosts.sort_by_key(|host| host.joined);
+    let now = session.now();
+    let titles = [
+        "HOST",
+        "NAMES",
+        "ROLE",
+        "AUTHORITY",
+        "JOINED",
+        "REVOKED",
+        "NAME",
+    ];
+    asking.list(session, &hosts, titles, |host| {
+        let name = host.name.as_ref().or(host.names.first());
+        [
+            host.id.clone(),
+            host.names.join(","),
+            (host.master).map_or("agent".into(), |number| format!("master {number}")),
+            host.authority.to_string(),
+            time(host.joined, now),
+            host.revoked.map_or("-".into(), |at| time(at, now)),
+            name.cloned().unwrap_or_default(),
+        ]
+    })
 }
 
 /// The outcome of a removal. `machine` is the host as it was before.

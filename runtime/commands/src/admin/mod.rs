@@ -12,6 +12,7 @@ use crate::act::confirm;
 use crate::command::with;
 use crate::contexts::To;
 use crate::failure::Failure;
+use crate::list::{Only, Shown};
 use crate::session::Session;
 use crate::table::{Cell, Head, Table};
 use crate::text::{clock, json_line, plain};
@@ -31,10 +32,8 @@ pub enum Command {
     /// List the principals that are permitted an action.
     WhoCan(Box<principals::WhoCan>),
     /// Manage principals (users and service accounts).
-    #[command(alias = "principals")]
     Principal(Box<principals::Flags>),
     /// Manage access tokens and join tokens.
-    #[command(alias = "tokens")]
     Token(Box<tokens::Flags>),
     /// List, remove, replace or revoke the hosts that have joined.
     Hosts(Box<hosts::Hosts>),
@@ -82,6 +81,34 @@ struct Changing {
     yes: bool,
     #[command(flatten)]
     asking: Asking,
+}
+
+/// Flags of the lists of hosts, principals and tokens.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Args)]
+struct ListFlags {
+    #[command(flatten)]
+    shown: Shown,
+    #[command(flatten)]
+    only: Only,
+}
+
+type PrintList = fn(&mut Session<'_, '_>, &Only, &Asking) -> Result<(), Failure>;
+
+impl ListFlags {
+    /// Prints a list whose rows have their names in the field `key`.
+    fn run(
+        &self,
+        session: &mut Session<'_, '_>,
+        asking: &Asking,
+        key: &str,
+        print: PrintList,
+    ) -> Result<(), Failure> {
+        self.shown
+            .list(session, asking.json, &[key], &mut |session, json| {
+                let to = asking.to.clone();
+                print(session, &self.only, &Asking { json, to })
+            })
+    }
 }
 
 impl Asking {

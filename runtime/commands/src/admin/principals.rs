@@ -1,8 +1,9 @@
 //! Implements the commands `tepui principal`, `tepui whoami` and `tepui who-can`.
 
-use super::{Asking, Changing, facts, get, send, tokens};
+use super::{Asking, Changing, ListFlags, facts, get, send, tokens};
 use crate::credentials::secret_in;
 use crate::failure::{Failure, code};
+use crate::list::{Only, refuse_before_subcommand};
 use crate::session::{Session, encoded};
 use crate::text::{command, plain};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
@@ -29,6 +30,8 @@ const ALL: &str = "%";
 pub struct Flags {
     #[command(subcommand)]
     verb: Option<Verb>,
+    #[command(flatten)]
+    list: ListFlags,
     #[command(flatten)]
     pub(super) how: Changing,
 }
@@ -58,7 +61,7 @@ enum Verb {
         no_acls: bool,
     },
     /// List the principals.
-    List,
+    List(ListFlags),
     /// Show a principal's permissions.
     Show { name: String },
     /// Delete a principal and its tokens. Its tasks keep running.
@@ -165,6 +168,9 @@ impl Wanted {
 
 impl Flags {
     pub(super) fn run(&self, session: &mut Session<'_, '_>) -> Result<(), Failure> {
+        if self.verb.is_some() {
+            refuse_before_subcommand(&self.list)?;
+        }
         let path = match &self.verb {
             Some(
                 Verb::Show { name }
@@ -178,7 +184,7 @@ impl Flags {
                     ..
                 },
             ) => format!("{}?name={}", api::PRINCIPALS, encoded(name)),
-            None | Some(Verb::List | Verb::Import { .. }) => api::PRINCIPALS.to_owned(),
+            None | Some(Verb::List(_) | Verb::Import { .. }) => api::PRINCIPALS.to_owned(),
         };
         // Masters of release 0.2.0 ignore the name, and list all principals.
         let all: Vec<ListedPrincipal> = get(session, &path)?;
@@ -192,7 +198,8 @@ impl Flags {
         let how = &self.how;
         let asking = &self.how.asking;
         match &self.verb {
-            None | Some(Verb::List) => list(session, asking, &all),
+            None => self.list.run(session, asking, "name", list),
+            Some(Verb::List(flags)) => flags.run(session, asking, "name", list),
             Some(Verb::Show { name }) => {
                 let found = named(name)?;
                 let password = if found.has_password { "set" } else { "" };
@@ -318,7 +325,13 @@ fn limits(rights: &Rights) -> [String; 4] {
     })
 }
 
-fn list(
+fn list(session: &mut Session<'_, '_>, only: &Only, asking: &Asking) -> Result<(), Failure> {
+    let mut all: Vec<ListedPrincipal> = get(session, api::PRINCIPALS)?;
+    only.retain(&mut all, "principal", |one, name| one.name == name)?;
+    table(session, asking, &all)
+}
+
+fn table(
     session: &mut Session<'_, '_>,
     asking: &Asking,
     all: &[ListedPrincipal],
@@ -426,6 +439,6 @@ impl WhoCan {
             }
             (false, _) => one.rights.allows(self.action, &Object { user, ..place }),
         });
-        list(session, &self.asking, &all)
+        table(session, &self.asking, &all)
     }
 }

@@ -1,8 +1,8 @@
 //! Implements `tepui token`, which manages the cluster's tokens.
 
-use super::{Changing, get, masters, send, time};
+use super::{Asking, Changing, ListFlags, get, masters, send, time};
 use crate::failure::Failure;
-use crate::list::span;
+use crate::list::{Only, refuse_before_subcommand, span};
 use crate::session::Session;
 use crate::text::command;
 use clap::{ArgGroup, Args, Subcommand};
@@ -22,6 +22,8 @@ pub struct Flags {
     #[command(subcommand)]
     verb: Option<Verb>,
     #[command(flatten)]
+    list: ListFlags,
+    #[command(flatten)]
     pub(super) how: Changing,
 }
 
@@ -30,7 +32,7 @@ enum Verb {
     /// Create a token. Prints the token, or the join command that contains it, only once.
     Create(New),
     /// List the tokens, without their secrets.
-    List,
+    List(ListFlags),
     /// Delete a token and the login sessions created with it. Hosts that joined with it are not
     /// affected.
     Delete {
@@ -70,8 +72,12 @@ pub(super) fn seconds(text: &str) -> Result<u64, String> {
 
 impl Flags {
     pub(super) fn run(&self, session: &mut Session<'_, '_>) -> Result<(), Failure> {
+        if self.verb.is_some() {
+            refuse_before_subcommand(&self.list)?;
+        }
         match &self.verb {
-            None | Some(Verb::List) => self.list(session),
+            None => self.list.run(session, &self.how.asking, "id", list),
+            Some(Verb::List(flags)) => flags.run(session, &self.how.asking, "id", list),
             Some(Verb::Create(new)) => {
                 self.how.protect(session, "Create a token?".into())?;
                 let purpose = match new.join.as_deref() {
@@ -99,31 +105,32 @@ impl Flags {
             }
         }
     }
+}
 
-    fn list(&self, session: &mut Session<'_, '_>) -> Result<(), Failure> {
-        let mut tokens: Vec<ListedToken> = get(session, api::TOKENS)?;
-        tokens.sort_by_key(|token| token.created);
-        let now = session.now();
-        let titles = ["TOKEN", "FOR", "CREATED", "EXPIRES", "USES LEFT", "NOTE"];
-        self.how.asking.list(session, &tokens, titles, |token| {
-            let name = token.principal.as_deref().unwrap_or_default();
-            let purpose = match token.purpose {
-                Purpose::Agent => String::from("join as agent"),
-                Purpose::Master => String::from("join as master"),
-                Purpose::Principal => name.to_owned(),
-                Purpose::Login => format!("link for {name}"),
-            };
-            let expires = match token.expires {
-                None => String::from("never"),
-                Some(end) if end <= now.0 / 1_000 => String::from("expired"),
-                Some(end) => time(end, now),
-            };
-            let uses = token.uses.map_or("-".into(), |uses| uses.to_string());
-            let id = token.id.clone();
-            let created = time(token.created, now);
-            [id, purpose, created, expires, uses, token.note.clone()]
-        })
-    }
+fn list(session: &mut Session<'_, '_>, only: &Only, asking: &Asking) -> Result<(), Failure> {
+    let mut tokens: Vec<ListedToken> = get(session, api::TOKENS)?;
+    only.retain(&mut tokens, "token", |token, id| token.id == id)?;
+    tokens.sort_by_key(|token| token.created);
+    let now = session.now();
+    let titles = ["TOKEN", "FOR", "CREATED", "EXPIRES", "USES LEFT", "NOTE"];
+    asking.list(session, &tokens, titles, |token| {
+        let name = token.principal.as_deref().unwrap_or_default();
+        let purpose = match token.purpose {
+            Purpose::Agent => String::from("join as agent"),
+            Purpose::Master => String::from("join as master"),
+            Purpose::Principal => name.to_owned(),
+            Purpose::Login => format!("link for {name}"),
+        };
+        let expires = match token.expires {
+            None => String::from("never"),
+            Some(end) if end <= now.0 / 1_000 => String::from("expired"),
+            Some(end) => time(end, now),
+        };
+        let uses = token.uses.map_or("-".into(), |uses| uses.to_string());
+        let id = token.id.clone();
+        let created = time(token.created, now);
+        [id, purpose, created, expires, uses, token.note.clone()]
+    })
 }
 
 /// Creates a token. Only the token or the join command goes to standard output, for use in scripts.

@@ -25,7 +25,7 @@ pub enum Format {
 }
 
 /// Flags that select the output format.
-#[derive(Clone, Copy, Debug, Default, Args)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Args)]
 #[command(next_help_heading = "Output")]
 pub struct Output {
     /// Print one JSON object per line.

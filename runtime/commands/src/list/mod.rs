@@ -1,10 +1,12 @@
 //! Lists that the master filters and sorts, printed as a table or JSON, once or on every change.
 
 mod flags;
+mod shown;
 mod watch;
 
 pub(crate) use flags::span;
 pub use flags::{Format, Listing, Output, Terms, term};
+pub use shown::{Only, Shown, refuse_before_subcommand};
 
 use crate::changes::Changes;
 use crate::failure::Failure;

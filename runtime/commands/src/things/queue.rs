@@ -5,6 +5,7 @@ use super::{Facts, write_json};
 use crate::attention;
 use crate::failure::Failure;
 use crate::find::nothing;
+use crate::list::Shown;
 use crate::session::{Session, encoded};
 use crate::table::{Cell, Head, Table};
 use crate::text::{self, clock, count, day_clock, json_line};
@@ -43,6 +44,8 @@ pub struct ListFlags {
     /// Print one JSON object per line.
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    shown: Shown,
 }
 
 /// Formats a subcommand of `tepui queue` for one submission.
@@ -79,8 +82,22 @@ pub fn list(
     of: &Scheduler,
     flags: &ListFlags,
 ) -> Result<(), Failure> {
+    let keys = ["id", "submitter"];
+    flags
+        .shown
+        .list(session, flags.json, &keys, &mut |session, json| {
+            print_list(session, of, flags, json)
+        })
+}
+
+fn print_list(
+    session: &mut Session<'_, '_>,
+    of: &Scheduler,
+    flags: &ListFlags,
+    is_json: bool,
+) -> Result<(), Failure> {
     if flags.usage {
-        return list_usage(session, of, flags.json);
+        return list_usage(session, of, is_json);
     }
     let titles = ["ID", "NAME", "USER", "STATE", "MEMBERS", "SUBMITTED", "WHY"];
     let mut table = table(session, &titles, &["ID"]);
@@ -101,7 +118,7 @@ pub fn list(
             wanted = wanted.min(unfinished as usize + SHOWN);
         }
         rows.items.truncate(wanted.saturating_sub(offset));
-        if flags.json {
+        if is_json {
             write_lines(session, &rows.items)?;
         } else if !rows.items.is_empty() {
             let now = session.now();

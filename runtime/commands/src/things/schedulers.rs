@@ -5,6 +5,7 @@ use super::{Facts, write_json};
 use crate::attention;
 use crate::contexts::To;
 use crate::failure::{Failure, code};
+use crate::list::Shown;
 use crate::session::{Session, encoded};
 use crate::table::{Cell, Head, Table};
 use crate::text::{Tone, command, cpus, day_clock, json_line, mib, plain};
@@ -78,6 +79,8 @@ pub struct Apps {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
+    shown: Shown,
+    #[command(flatten)]
     pub of: Scheduler,
 }
 
@@ -93,6 +96,8 @@ pub struct Jobs {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
+    shown: Shown,
+    #[command(flatten)]
     pub of: Scheduler,
 }
 
@@ -107,6 +112,11 @@ struct Selection<'a> {
 }
 
 pub fn apps(session: &mut Session<'_, '_>, flags: &Apps) -> Result<(), Failure> {
+    let print = &mut |session: &mut Session<'_, '_>, json| print_apps(session, flags, json);
+    flags.shown.list(session, flags.json, &["id"], print)
+}
+
+fn print_apps(session: &mut Session<'_, '_>, flags: &Apps, json: bool) -> Result<(), Failure> {
     let given = |flag: &Option<String>| encoded(flag.as_deref().unwrap_or_default());
     let asked = Selection {
         list: "apps",
@@ -116,12 +126,12 @@ pub fn apps(session: &mut Session<'_, '_>, flags: &Apps) -> Result<(), Failure> 
             given(&flags.state),
             given(&flags.label)
         ),
-        json: flags.json,
+        json,
         of: &flags.of,
     };
     let titles = ["APP", "STATE", "SERVING", "CPUS", "MEMORY", "WHY"];
     let shown = show(session, &asked, (&titles, app_row), app_facts);
-    if !flags.json
+    if !json
         && !asked.name.is_empty()
         && let Ok(group) = session.view::<GroupDetail>(&flags.of.group_path(asked.name))
     {
@@ -143,11 +153,16 @@ pub fn say_addresses(session: &mut Session<'_, '_>, group: &GroupDetail) {
 }
 
 pub fn jobs(session: &mut Session<'_, '_>, flags: &Jobs) -> Result<(), Failure> {
+    let print = &mut |session: &mut Session<'_, '_>, json| print_jobs(session, flags, json);
+    flags.shown.list(session, flags.json, &["name"], print)
+}
+
+fn print_jobs(session: &mut Session<'_, '_>, flags: &Jobs, json: bool) -> Result<(), Failure> {
     let asked = Selection {
         list: "jobs",
         name: flags.name.as_deref().unwrap_or_default(),
         filter: format!("status={}", if flags.failed { TROUBLED_JOBS } else { "" }),
-        json: flags.json,
+        json,
         of: &flags.of,
     };
     let titles = ["JOB", "STATE", "RUNS", "NEXT", "LAST", "WHY"];

@@ -32,22 +32,22 @@ pub(crate) struct Tuning {
     #[arg(long = "log_election_timeout", env = "TEPUI_LOG_ELECTION_TIMEOUT",
           value_parser = duration::parse)]
     log_election_timeout: Option<Duration>,
-    /// How long a change of the registry may take to be stored before the master steps down
+    /// How long a change of the cluster state may take to be stored before the master steps down
     /// [default: 20secs].
     #[arg(long = "registry_store_timeout", env = "TEPUI_REGISTRY_STORE_TIMEOUT",
           value_parser = duration::parse)]
     registry_store_timeout: Option<Duration>,
-    /// The time between two removals of old unreachable and gone agents from the registry
+    /// The time between two removals of old unreachable and gone agents from the cluster state
     /// [default: 15mins].
     #[arg(long = "registry_gc_interval", env = "TEPUI_REGISTRY_GC_INTERVAL",
           value_parser = duration::parse)]
     registry_gc_interval: Option<Duration>,
-    /// The age at which unreachable and gone agents are removed from the registry [default:
+    /// The age at which unreachable and gone agents are forgotten [default:
     /// 2weeks].
     #[arg(long = "registry_max_agent_age", env = "TEPUI_REGISTRY_MAX_AGENT_AGE",
           value_parser = duration::parse)]
     registry_max_agent_age: Option<Duration>,
-    /// The maximum number of unreachable agents in the registry. The same limit applies separately
+    /// The maximum number of unreachable agents that are stored. The same limit applies separately
     /// to gone agents [default: 102400].
     #[arg(
         long = "registry_max_agent_count",

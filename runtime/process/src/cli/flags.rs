@@ -167,8 +167,8 @@ impl Logging {
 #[derive(Clone, Debug, Args)]
 pub struct WireVersion {
     /// For tests only: send and store data in this version of the wire format.
-    #[arg(long = "wire_version", env = "TEPUI_WIRE_VERSION", hide_short_help = true,
-          value_parser = wire_format)]
+    #[arg(long = "wire_version", env = "TEPUI_WIRE_VERSION", value_parser = wire_format)]
+    #[arg(hide = std::env::var_os("TEPUI_HELP_FOR_TESTS").is_none())]
     pub wire_version: Option<Format>,
 }
 

@@ -303,7 +303,7 @@ fn as_text(key: &str, value: &Value) -> Result<String, String> {
 }
 
 /// The flag of `command` with this name.
-pub(super) fn flag<'a>(command: &'a clap::Command, key: &str) -> Option<&'a Arg> {
+pub(in crate::cli) fn flag<'a>(command: &'a clap::Command, key: &str) -> Option<&'a Arg> {
     let mut flags = command.get_arguments();
     flags.find(|flag| flag.get_long() == Some(key))
 }

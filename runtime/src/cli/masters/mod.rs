@@ -88,7 +88,7 @@ enum Command {
         #[command(flatten)]
         connection: ClusterFlags,
     },
-    /// Back up the masters' registry to a file, from the running cluster or from the work directory
+    /// Back up the cluster state to a file, from the running cluster or from the work directory
     /// of a stopped master. The file contains all apps and jobs with their environment variables,
     /// so only you can read it.
     Save {

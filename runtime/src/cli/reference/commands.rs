@@ -2,16 +2,21 @@
 //! definitions.
 
 use super::{check_page, description, paragraph};
+use crate::cli::host::config::{self, AUTOMATIC, Role};
 use crate::cli::{help, tools};
 use clap::{Arg, Command};
 use std::collections::BTreeMap;
 use std::fmt::Write;
+use tepui_commands::grammar::{Meaning, NOUNS};
 
 /// One example for each command. Each is parsed, so it cannot have an invalid flag.
 const EXAMPLES: &str = include_str!("commands.txt");
 
 /// A flag that this many commands share is described only once.
 const COMMON_MIN: usize = 12;
+
+/// A repeated description with fewer words is printed again instead of a link to the first one.
+const LINKED_WORDS_MIN: usize = 10;
 
 const INTRODUCTION: &str = "\
 # Commands and flags
@@ -23,9 +28,32 @@ text. A flag can be spelled with dashes or with underscores. See [the command li
 for addresses, output formats and exit codes.
 ";
 
+const NOUNS_INTRODUCTION: &str = "
+## Nouns and verbs
+
+Each noun works in singular and plural, and takes these verbs. `tepui app delete /web` runs
+`tepui destroy --keep-data /web`. See [the grammar](command-line.md#nouns-and-verbs).
+
+| Noun | `list` | `show` | `create` | `delete` |
+|---|---|---|---|---|
+";
+
+/// A table of the commands that the verbs of each noun stand for.
+fn nouns() -> String {
+    let mut text = String::from(NOUNS_INTRODUCTION);
+    for noun in NOUNS {
+        let cells = noun.verbs.map(|meaning| match meaning {
+            Meaning::Runs(target) => format!("`{target}`"),
+            Meaning::Elsewhere(_) => String::new(),
+        });
+        let _ = writeln!(text, "| `{}` | {} |", noun.names[0], cells.join(" | "));
+    }
+    text
+}
+
 /// Builds the definition of the whole `tepui` command line, in which the subcommands `sim` and
 /// `plan` are replaced by their real parsers.
-fn program() -> Command {
+pub(super) fn program() -> Command {
     let parsers = tools::parsers();
     let program = crate::cli::program().mut_subcommands(|listed| {
         match parsers
@@ -100,7 +128,20 @@ fn examples(program: &Command) -> BTreeMap<String, Vec<&'static str>> {
     examples
 }
 
-fn section(name: &str, command: &Command, examples: &[&str], common: &[String]) -> String {
+/// For each flag that has been described, a link to that place. The key is the flag's [`entry`].
+type Described = BTreeMap<String, String>;
+
+/// Whether `node-toml.md` describes this flag of the command `name`, and in which table.
+fn table_in_node_toml(name: &str, flag: &Arg) -> Option<&'static str> {
+    let name = name.replace("tepui doctor", "tepui agent");
+    let role = Role::ALL
+        .into_iter()
+        .find(|role| name == format!("tepui {}", role.name()))?;
+    let key = flag.get_long().filter(|key| !AUTOMATIC.contains(key))?;
+    config::flag(&role.command(), key).map(|_| role.name())
+}
+
+fn section(name: &str, command: &Command, examples: &[&str], described: &mut Described) -> String {
     let mut text = format!("\n### {name}\n");
     let about = command.get_long_about().or(command.get_about());
     for part in about
@@ -117,19 +158,29 @@ fn section(name: &str, command: &Command, examples: &[&str], common: &[String]) 
         let _ = writeln!(text, "\n```sh\n{}\n```", examples.join("\n"));
     }
     let mut lines = Vec::new();
-    let mut shared = Vec::new();
+    let mut shared = BTreeMap::<String, Vec<String>>::new();
     for flag in flags(command) {
         let entry = entry(flag);
-        match flag.get_long() {
-            Some(long) if common.contains(&entry) => shared.push(format!("`--{long}`")),
-            _ => lines.push(entry),
+        let place = match table_in_node_toml(name, flag) {
+            Some(table) => Some(format!("[Keys of `node.toml`](node-toml.md#{table})")),
+            None => described.get(&entry).cloned(),
+        };
+        if let Some((place, long)) = place.zip(flag.get_long()) {
+            shared.entry(place).or_default().push(format!("`--{long}`"));
+            continue;
         }
+        if entry.split(' ').count() >= LINKED_WORDS_MIN {
+            let link = format!(
+                "As in [`{}`](#{})",
+                &name["tepui ".len()..],
+                name.replace(' ', "-")
+            );
+            described.insert(entry.clone(), link);
+        }
+        lines.push(entry);
     }
-    if !shared.is_empty() {
-        lines.push(format!(
-            "- [Common flags](#common-flags): {}.",
-            shared.join(", ")
-        ));
+    for (place, names) in shared {
+        lines.push(format!("- {place}: {}.", names.join(", ")));
     }
     if !lines.is_empty() {
         let _ = writeln!(text, "\n{}", lines.join("\n"));
@@ -168,7 +219,10 @@ fn the_reference_of_commands_is_up_to_date() {
 
     uses.retain(|_, count| *count >= COMMON_MIN);
     let common: Vec<String> = uses.into_keys().collect();
+    text += &nouns();
     let _ = writeln!(text, "\n## Common flags\n\n{}", common.join("\n"));
+    let link = |entry| (entry, String::from("[Common](#common-flags)"));
+    let mut described = Described::from_iter(common.into_iter().map(link));
 
     let mut without_example = Vec::new();
     for (title, commands) in groups {
@@ -178,7 +232,7 @@ fn the_reference_of_commands_is_up_to_date() {
             if own.is_empty() && !command.has_subcommands() {
                 without_example.push(name.clone());
             }
-            text.push_str(&section(&name, command, own, &common));
+            text.push_str(&section(&name, command, own, &mut described));
         }
     }
     assert!(

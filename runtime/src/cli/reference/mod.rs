@@ -1,6 +1,8 @@
-//! Tests that generate the manual's reference of commands and of `node.toml` from the flags.
+//! Tests that generate the manual's reference of commands and of `node.toml` from the flags, and
+//! check the commands that other pages name.
 
 mod commands;
+mod mentions;
 mod node_toml;
 
 use clap::Arg;

@@ -9,10 +9,12 @@
 
 mod messages;
 mod recipes;
+mod site;
 
+use crate::support::cluster::Cluster;
 use crate::support::needs::available;
-use crate::support::{Directory, Running, tepui, until};
-use std::collections::{BTreeMap, BTreeSet};
+use crate::support::{Directory, Running, until};
+use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions};
 use std::net::TcpListener;
 use std::path::Path;
@@ -50,6 +52,39 @@ fn the_tutorial_of_three_hosts_runs_as_it_is_written() {
     }
 }
 
+#[test]
+fn the_readme_shows_the_real_answer_of_why() {
+    let readme = include_str!("../../../../README.md");
+    let block = |kind| {
+        readme
+            .split("```")
+            .find_map(|part| part.strip_prefix(kind))
+            .unwrap()
+    };
+    // The image and its port require root and a registry, and have no part in the answer.
+    let is_kept = |line: &&str| {
+        ["id:", "instances:", "mem:"]
+            .iter()
+            .any(|key| line.starts_with(key))
+    };
+    let app = Vec::from_iter(block("yaml\n").lines().filter(is_kept)).join("\n");
+    let (typed, answer) = block("console\n$ tepui ").split_once('\n').unwrap();
+
+    let mut cluster = Cluster::with_masters(1, &[]);
+    for _ in 0..2 {
+        cluster.add_agent(&["--resources=cpus=4,mem=4Gi"]);
+    }
+    let _service = cluster.service(&[]);
+    let file = cluster.path("web.yaml");
+    fs::write(&file, app + "\ncmd: sleep 600").unwrap();
+    (cluster.masters[0].api).until("/tepui/v1/apps", "the scheduler is found", |_| true);
+    cluster.says(0, &["run", file.to_str().unwrap(), "--no-wait"]);
+    until(answer, || {
+        let said = cluster.says(0, &Vec::from_iter(typed.split(' ')));
+        said.starts_with(answer).then_some(())
+    });
+}
+
 /// Runs the scripts of a tutorial, and compares their output.
 fn follow(tutorial: &str) {
     let directory = Directory::new();
@@ -79,66 +114,6 @@ fn follow(tutorial: &str) {
             (has_succeeded && words(expected).is_subset(&words(&seen))).then_some(())
         });
     }
-}
-
-/// Adds the text of each page in `directory` and below it. The reference of commands is left out,
-/// because it is generated from the flags.
-fn read_pages(directory: &Path, pages: &mut Vec<String>) {
-    for entry in fs::read_dir(directory).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            read_pages(&path, pages);
-        } else if path.extension().is_some_and(|ending| ending == "md")
-            && !path.ends_with("reference/commands.md")
-        {
-            pages.push(fs::read_to_string(path).unwrap());
-        }
-    }
-}
-
-#[test]
-fn commands_and_flags_in_the_guides_exist() {
-    let mut pages = vec![String::from(include_str!("../../../../README.md"))];
-    read_pages(
-        &Path::new(env!("CARGO_MANIFEST_DIR")).join("docs"),
-        &mut pages,
-    );
-    let mut helps = BTreeMap::new();
-    let mut problems = Vec::new();
-    for line in pages.iter().flat_map(|page| commands(page)) {
-        let words = line.split_whitespace().skip(1);
-        // Stop at `--` or a pipe, because the words after it belong to another program.
-        let words: Vec<&str> = words
-            .take_while(|w| !["--", "|", "||"].contains(w))
-            .collect();
-        let is_name = |word: &&&str| word.chars().all(|c| c.is_ascii_lowercase() || c == '-');
-        let is_flag = |word: &&&str| word.starts_with("--");
-        let names: Vec<&str> = words
-            .iter()
-            .take_while(|w| is_name(w) && !is_flag(w))
-            .copied()
-            .collect();
-        if names.first() == Some(&"help") {
-            continue;
-        }
-        let help = helps
-            .entry(names.join(" "))
-            .or_insert_with(|| tepui().args(&names).arg("--help").output().unwrap());
-        if !help.status.success() {
-            problems.push(format!("{line}: there is no such command"));
-            continue;
-        }
-        let help = String::from_utf8_lossy(&help.stdout);
-        for flag in words.iter().filter(is_flag) {
-            let end = flag.find(|c: char| !c.is_ascii_alphanumeric() && !"-_".contains(c));
-            let flag = &flag[..end.unwrap_or(flag.len())];
-            if !help.contains(flag) && !help.contains(&flag.replace('_', "-")) {
-                problems.push(format!("{line}: there is no flag {flag}"));
-            }
-        }
-    }
-    assert!(problems.is_empty(), "{}", problems.join("\n"));
-    assert!(helps.len() > 20, "{:?}", helps.keys());
 }
 
 /// Runs a script of a guide, with its output in `log`.
@@ -178,30 +153,6 @@ fn scripts(guide: &str) -> Vec<(&str, &str)> {
         scripts.push((script, output.unwrap_or_default()));
     }
     scripts
-}
-
-/// Extracts the `tepui` commands from a guide's `sh` blocks, `console` blocks and inline code.
-fn commands(guide: &str) -> Vec<String> {
-    let mut commands = Vec::new();
-    for (place, part) in guide.split("```").enumerate() {
-        let joined = part.replace("\\\n", " ");
-        let lines: Vec<String> = match place % 2 {
-            0 => part
-                .split('`')
-                .skip(1)
-                .step_by(2)
-                .map(|code| code.replace('\n', " "))
-                .collect(),
-            _ if part.starts_with("sh\n") => joined.lines().map(str::to_owned).collect(),
-            _ if part.starts_with("console\n") => {
-                let typed = joined.lines().filter_map(|line| line.strip_prefix("$ "));
-                typed.map(str::to_owned).collect()
-            }
-            _ => Vec::new(),
-        };
-        commands.extend(lines.into_iter().filter(|line| line.starts_with("tepui ")));
-    }
-    commands
 }
 
 /// Returns the words of `output` in singular form, leaving out those with digits. Outputs can then

@@ -6,6 +6,7 @@ mod chronos;
 mod definitions;
 mod discovery;
 mod failover;
+mod grammar;
 mod jepsen;
 mod marathon;
 mod masters;

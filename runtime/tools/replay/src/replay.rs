@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use tepui_core::allocator::Wanted;
 use tepui_core::resources::Resources;
+use tepui_core::resources::written;
 use tepui_core::words::counted;
 use tepui_explain::{Filter, Story};
 use tepui_process::cli::Failure;
@@ -46,8 +47,8 @@ pub struct Flags {
     /// 2026-03-01T02:30:00Z, an offset in the report such as 90s, or `end`.
     #[arg(long, value_name = "TIME")]
     at: Option<String>,
-    /// With --at: explain why a task with these resources waits, such as 'cpus:4;mem:8192'.
-    #[arg(long, value_name = "RESOURCES", requires = "at")]
+    /// With --at: explain why a task with these resources waits, such as cpus=4,mem=8Gi.
+    #[arg(long, value_name = "RESOURCES", requires = "at", value_parser = written::resources)]
     needs: Option<Resources>,
     /// With --at: list the tasks whose ids contain this text.
     #[arg(long, value_name = "TEXT", requires = "at")]

@@ -5,6 +5,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 use tepui_core::placement::{Dimension, GPUS_MAX};
+use tepui_core::resources::written::{self, Part};
 use tepui_plan::PlanError;
 use tepui_plan::cluster::{Machine, attribute_names, is_host, same_name};
 
@@ -258,8 +259,8 @@ impl Addition {
 /// The machine with the amounts and attributes in `text` instead of its own. An attribute must
 /// exist on another machine. Otherwise a misspelt resource would be taken for an attribute.
 fn changed(mut machine: Machine, text: &str, machines: &[Machine]) -> Result<Machine, String> {
-    for part in text.split(',') {
-        let attribute = part.split_once('=').and_then(|(name, value)| {
+    for part in written::parts(text) {
+        let attribute = part.text.split_once('=').and_then(|(name, value)| {
             let mut known = machines.iter().flat_map(|one| one.attributes.keys());
             let known = known.find(|known| same_name(known, name))?;
             Some((known.clone(), value.trim().to_owned()))
@@ -285,14 +286,14 @@ fn changed(mut machine: Machine, text: &str, machines: &[Machine]) -> Result<Mac
 }
 
 /// Parses a resource and its amount, such as `cpus=1.5`.
-fn amount(text: &str) -> Result<(Dimension, i64), String> {
-    let wrong = || format!("'{text}' is not an amount: write cpus=1.5 or mem=2048");
-    let (name, value) = text.split_once('=').ok_or_else(wrong)?;
+fn amount(part: Part<'_>) -> Result<(Dimension, i64), String> {
+    let text = part.text;
+    let wrong = || format!("'{text}' is not an amount: write cpus=1.5 or mem=2Gi");
     let mut all = Dimension::ALL.into_iter();
     let resource = all
-        .find(|resource| resource.name() == name.trim())
+        .find(|resource| resource.name() == part.name)
         .ok_or_else(wrong)?;
-    let value: f64 = value.trim().parse().map_err(|_| wrong())?;
+    let value = part.amount().ok_or_else(wrong)?;
     if !(0.0..=1e12).contains(&value) {
         return Err(format!("'{text}' is too small or too large"));
     }
@@ -358,11 +359,12 @@ impl FromStr for QuotaChange {
             guarantees: BTreeMap::new(),
             limits: BTreeMap::new(),
         };
-        for part in rest.split(',').map(str::trim) {
-            let (into, part) = match part.strip_prefix("max.") {
-                Some(limit) => (&mut change.limits, limit),
-                None => (&mut change.guarantees, part),
-            };
+        for mut part in written::parts(rest) {
+            let mut into = &mut change.guarantees;
+            if let Some(name) = part.name.strip_prefix("max.") {
+                part.name = written::usual_name(name);
+                into = &mut change.limits;
+            }
             let (resource, value) = amount(part)?;
             if resource == Dimension::Ports {
                 return Err("ports have no quota".to_owned());

@@ -3,11 +3,12 @@
 use super::{HostWait, alerts, consents_to_addition, failed_with, preview, read, refuse_older};
 use super::{write_json, write_problems, write_table};
 use crate::act::Consent;
-use crate::act::agents::{host_names, named_as_target};
+use crate::act::agents::{host_names, named_as_target, names_of_hosts};
 use crate::act::service::{Service, advised, after, consents, done, failed, until};
 use crate::contexts::To;
 use crate::failure::Failure;
 use crate::find::short;
+use crate::list::{Only, Shown, refuse_before_subcommand};
 use crate::session::{Session, encoded};
 use crate::table::Cell;
 use crate::text::{Tone, command};
@@ -38,6 +39,10 @@ pub struct Flags {
     /// Print one JSON object per line.
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    shown: Shown,
+    #[command(flatten)]
+    only: Only,
     #[command(flatten)]
     pub to: To,
 }
@@ -94,7 +99,7 @@ fn settings_missing_in(old: &MarkedHost, new: &MarkedHost) -> Vec<String> {
     if new.trusted_proxies.is_empty() && !old.trusted_proxies.is_empty() {
         let proxies = old.trusted_proxies.join(",");
         lost.push(format!(
-            "Without --trusted_proxies {proxies}, it trusts no proxy."
+            "Without --trusted-proxies {proxies}, it trusts no proxy."
         ));
     }
     lost
@@ -119,11 +124,32 @@ fn request_for(host: &MarkedHost) -> Value {
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
     let mut service = Service::named(session, None)?;
+    let Some(verb) = &flags.verb else {
+        return flags
+            .shown
+            .list(session, flags.json, &["name"], &mut |session, as_json| {
+                let mut all: Balancers = read(session, &mut service, PATH)?;
+                if flags.only != Only::default() {
+                    let names = names_of_hosts(session);
+                    flags
+                        .only
+                        .retain(&mut all.hosts, "load balancer on", |host, name| {
+                            host.name == name
+                                || names.get(&host.name).is_some_and(|own| own == name)
+                        })?;
+                    let hosts = &all.hosts;
+                    all.balancers
+                        .retain(|one| hosts.iter().any(|host| host.name == one.host()));
+                }
+                list(session, &all, as_json)
+            });
+    };
+    refuse_before_subcommand(&flags.shown)?;
+    refuse_before_subcommand(&flags.only)?;
     let all: Balancers = read(session, &mut service, PATH)?;
-    match &flags.verb {
-        None => list(session, &all, flags.json),
-        Some(Verb::Add(flags)) => add(session, &mut service, &all, flags),
-        Some(Verb::Remove { host, consent }) => remove(session, &mut service, &all, host, *consent),
+    match verb {
+        Verb::Add(flags) => add(session, &mut service, &all, flags),
+        Verb::Remove { host, consent } => remove(session, &mut service, &all, host, *consent),
     }
 }
 

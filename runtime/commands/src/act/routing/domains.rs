@@ -4,6 +4,7 @@ use super::{alerts, read, write_json, write_problems, write_table};
 use crate::act::service::Service;
 use crate::contexts::To;
 use crate::failure::Failure;
+use crate::list::{Only, Shown};
 use crate::session::Session;
 use crate::table::Cell;
 use crate::text::{Tone, clock};
@@ -18,13 +19,29 @@ pub struct Flags {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
+    shown: Shown,
+    #[command(flatten)]
+    only: Only,
+    #[command(flatten)]
     pub to: To,
 }
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
+    flags.shown.list(
+        session,
+        flags.json,
+        &["address"],
+        &mut |session, is_json| list(session, &flags.only, is_json),
+    )
+}
+
+fn list(session: &mut Session<'_, '_>, only: &Only, is_json: bool) -> Result<(), Failure> {
     let mut service = Service::named(session, None)?;
-    let Domains { domains } = read(session, &mut service, "/v2/domains")?;
-    if flags.json {
+    let Domains { mut domains } = read(session, &mut service, "/v2/domains")?;
+    only.retain(&mut domains, "domain", |one, name| {
+        one.address == name || one.domain.as_deref() == Some(name)
+    })?;
+    if is_json {
         return domains.iter().try_for_each(|one| write_json(session, one));
     }
     if domains.is_empty() {

@@ -95,7 +95,11 @@ impl File {
             let change = Change::of_definition(value.clone());
             let expanded = change.and_then(|mut change| Some((change.expand()?, change)));
             let Some((expanded, change)) = expanded else {
+                let is_manifest = value["apiVersion"].is_string() && value["kind"].is_string();
                 return Err(invalid(match written.len() {
+                    _ if is_manifest => "Tepui does not read Kubernetes' manifests. The manual's \
+                                         page \"Coming from Kubernetes\" translates them"
+                        .into(),
                     1 => rule.into(),
                     _ => format!("definition {}: {rule}", index + 1),
                 }));

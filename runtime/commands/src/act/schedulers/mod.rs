@@ -50,6 +50,9 @@ pub struct Common {
     /// Whether to ask even if the change only adds.
     #[arg(skip)]
     always_asks: bool,
+    /// The value of `--only_new`, for `tepui run`.
+    #[arg(skip)]
+    only_new: bool,
 }
 
 /// The flag of the changes that can separate an app from its data.
@@ -121,7 +124,7 @@ pub struct Scale {
     #[command(flatten)]
     pub of: OfApp,
     /// The number of instances. 0 suspends the app.
-    #[arg(help_heading = "Arguments")]
+    #[arg(help_heading = None)]
     instances: u32,
 }
 
@@ -153,6 +156,9 @@ pub struct Destroy {
     /// volumes that it mounts stay.
     #[arg(long, visible_alias = "delete-volumes", conflicts_with = "job")]
     wipe: bool,
+    /// Refuse if the scheduler would delete the volumes at once, unless --wipe is given too.
+    #[arg(long = "keep_data")]
+    keep_data: bool,
     #[command(flatten)]
     pub of: OfApp,
 }
@@ -269,6 +275,10 @@ pub fn rollback(session: &mut Session<'_, '_>, flags: &Rollback) -> Result<(), F
 
 pub fn destroy(session: &mut Session<'_, '_>, flags: &Destroy) -> Result<(), Failure> {
     let name = flags.of.app.clone();
+    if flags.keep_data && !flags.wipe && !flags.job {
+        let framework = flags.of.common.of.framework.as_deref();
+        super::volumes::require_retention(session, framework, &name, flags.group)?;
+    }
     let change = if flags.job {
         Change::DeleteJob { job: name }
     } else if flags.group {
@@ -436,6 +446,7 @@ fn make(
         earlier,
         has_warned,
         always_asks,
+        only_new,
     }: &Common,
     force: bool,
 ) -> Result<Option<Done>, Failure> {
@@ -452,6 +463,11 @@ fn make(
             Err(_) => without_verdict(send(session, change, of, dry_run(force))?),
         }
     };
+    if *only_new && !planned.only_adds {
+        let name = session.shown(change.name());
+        let text = format!("{name} exists already. To update it, use `tepui run`");
+        return Err(Failure::new(code::FAILED, text));
+    }
     match source {
         _ if !planned.preview.needs_file() => {}
         Some(file) => planned.preview.rehearse[1].clone_from(file),

@@ -14,11 +14,12 @@ use crate::session::{API, Session};
 use crate::things::schedulers::Scheduler;
 use crate::world::Request;
 use clap::Args;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use tepui_api::change::{Change, Done};
 use tepui_api::routes::change::ChangeOptions;
 use tepui_api::schedulers::Run;
 use tepui_api::time::SECOND;
+use tepui_core::resources::written;
 use tepui_formats::short::{Kind, expand};
 
 /// Exit codes above this one stand for a signal.
@@ -55,9 +56,12 @@ pub struct CommandFlags {
     /// CPUs for the command, if not those of --app [default: 0.1].
     #[arg(long, value_parser = cpus)]
     cpus: Option<f64>,
-    /// Memory for the command in MiB, if not that of --app [default: 128].
-    #[arg(long, value_parser = mem)]
+    /// Memory for the command, such as 2Gi or a number of MiB, if not that of --app [default: 128].
+    #[arg(long, alias = "memory", value_parser = mem)]
     mem: Option<f64>,
+    /// Several resources in one flag, such as cpus=2,mem=4Gi,disk=10Gi,gpus=1.
+    #[arg(long, value_parser = resources, conflicts_with_all = ["cpus", "mem"])]
+    resources: Option<Map<String, Value>>,
     /// Run the command on the cluster network, as a member of this group, such as /shop.
     #[arg(long = "network_group", value_name = "GROUP")]
     network_group: Option<String>,
@@ -90,6 +94,25 @@ fn cpus(text: &str) -> Result<f64, String> {
 
 fn mem(text: &str) -> Result<f64, String> {
     amount("mem", text)
+}
+
+/// Reads `--resources` as keys of a job.
+fn resources(text: &str) -> Result<Map<String, Value>, String> {
+    let mut keys = Map::new();
+    for part in written::parts(text) {
+        let amount = match (part.name, part.amount()) {
+            ("cpus" | "mem" | "disk", Some(amount)) if amount >= 0.0 => json!(amount),
+            ("gpus", Some(count)) if count >= 0.0 && count.fract() == 0.0 => json!(count as u32),
+            _ => {
+                return Err(format!(
+                    "write cpus=2,mem=4Gi,disk=10Gi,gpus=1, not {}",
+                    part.text
+                ));
+            }
+        };
+        keys.insert(part.name.to_owned(), amount);
+    }
+    Ok(keys)
 }
 
 /// Reads a flag as the `key` of a definition, so that both accept the same units.

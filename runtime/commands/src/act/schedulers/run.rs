@@ -25,12 +25,13 @@ use tepui_project::{Disk, absolute};
 const ERROR_BYTES_MAX: u64 = 1 << 20;
 
 /// The flags that apply only to a one-off command.
-const OF_COMMANDS: [&str; 8] = [
+const OF_COMMANDS: [&str; 9] = [
     "app",
     "image",
     "env",
     "cpus",
     "mem",
+    "resources",
     "network_group",
     "volume",
     "app_volumes",
@@ -47,6 +48,9 @@ pub struct Flags {
     /// Refuse a file that has an unknown or ignored key, instead of warning about it.
     #[arg(long, requires = "file", conflicts_with = "job")]
     pub(super) strict: bool,
+    /// Refuse to change an app, a group or a job that exists already.
+    #[arg(long = "only_new", requires = "file", conflicts_with = "job")]
+    only_new: bool,
     /// Let the file read and upload from this path outside its project. May be repeated.
     #[arg(long = "allow_path", value_name = "PATH", requires = "file")]
     pub(super) allowed_paths: Vec<PathBuf>,
@@ -71,7 +75,11 @@ pub struct Flags {
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
     match (&flags.file, &flags.job) {
-        (Some(file), _) => run_file(session, file, flags),
+        (Some(file), _) => {
+            let mut flags = flags.clone();
+            flags.common.only_new = flags.only_new;
+            run_file(session, file, &flags)
+        }
         (None, Some(job)) => run_job(session, job, &flags.common, flags.deploying.waiting),
         (None, None) => once::run(session, flags),
     }

@@ -6,6 +6,7 @@ use super::{Listed, is_chosen};
 use crate::act::service::{Service, absolute, failed};
 use crate::failure::Failure;
 use crate::find::short;
+use crate::list::Shown;
 use crate::session::{Session, encoded};
 use crate::table::{Cell, Head, Table};
 use crate::text::{Tone, bytes, command, counted, json_line};
@@ -26,6 +27,8 @@ pub struct List {
     /// Print one JSON object per line.
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    shown: Shown,
 }
 
 /// Flags of `tepui volumes save-backup`.
@@ -204,12 +207,25 @@ pub fn list(
     listed: &Listed,
     flags: &List,
 ) -> Result<(), Failure> {
+    flags
+        .shown
+        .list(session, flags.json, &["id"], &mut |session, is_json| {
+            print_list(session, service, listed, flags.app.as_deref(), is_json)
+        })
+}
+
+fn print_list(
+    session: &mut Session<'_, '_>,
+    service: &mut Service,
+    listed: &Listed,
+    group: Option<&str>,
+    is_json: bool,
+) -> Result<(), Failure> {
     let Backups {
         mut backups,
         mut volumes,
         ..
     } = Backups::read(session, service)?.merged();
-    let group = flags.app.as_deref();
     let mounted = named::chosen(listed, group);
     let is_wanted = |app: &str, volume: Option<&str>| {
         is_chosen(volume.unwrap_or(app), group)
@@ -218,7 +234,7 @@ pub fn list(
     backups.retain(|one| is_wanted(&one.app_id, one.volume.as_deref()));
     volumes.retain(|one| is_wanted(&one.app_id, one.volume.as_deref()));
     backups.sort_by(|a, b| (a.owner(), b.taken_at).cmp(&(b.owner(), a.taken_at)));
-    if flags.json {
+    if is_json {
         return backups.iter().try_for_each(|one| {
             let json = serde_json::to_string(one).expect("plain data");
             session.say(format_args!("{}", json_line(&json)))

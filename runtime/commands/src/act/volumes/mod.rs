@@ -9,9 +9,9 @@ use super::Consent;
 use super::agents::host_names;
 use super::service::{Service, absolute};
 use crate::contexts::To;
-use crate::failure::Failure;
+use crate::failure::{Failure, code};
 use crate::find::short;
-use crate::list::span;
+use crate::list::{Shown, refuse_before_subcommand, span};
 use crate::session::Session;
 use crate::table::{Cell, Head, Table};
 use crate::text::{Tone, clock, command, json_line, mib};
@@ -31,6 +31,8 @@ pub struct Flags {
     /// Print one JSON object per line.
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    shown: Shown,
     /// The scheduler's framework name or ID, if the cluster has several schedulers.
     #[arg(
         long,
@@ -86,7 +88,7 @@ enum Verb {
         steps: Steps,
     },
     /// Recover a kept or replaced volume and attach it to its app. A destroyed app is recreated.
-    #[command(visible_alias = "undelete")]
+    #[command(name = "undelete", visible_alias = "take-back")]
     TakeBack {
         /// A volume ID, or an app or a named volume to recover what it has lost most recently.
         #[arg(value_name = "VOLUME|APP|ID")]
@@ -197,19 +199,13 @@ fn is_chosen(app: &str, group: Option<&str>) -> bool {
     format!("{app}/").starts_with(&format!("{}/", group.trim_end_matches('/')))
 }
 
-fn name_deletions(session: &mut Session<'_, '_>, listed: &Listed, flags: &Flags) {
-    if flags.json {
-        return;
-    }
+fn name_deletions(session: &mut Session<'_, '_>, listed: &Listed, wanted: Option<&str>) {
     for one in listed.deleting.iter().chain(&listed.named_deleting) {
         let what = match &one.volume {
             Some(name) => format!("A copy of {name}"),
             None => one.id.clone(),
         };
-        if is_chosen(
-            one.volume.as_ref().unwrap_or(&one.app_id),
-            flags.app.as_deref(),
-        ) {
+        if is_chosen(one.volume.as_ref().unwrap_or(&one.app_id), wanted) {
             let host = one.host.as_deref().unwrap_or("its host");
             let text = format!("{what} is deleted as soon as {host} offers it.");
             session.hint(format_args!("{}", session.shown(&text)));
@@ -219,6 +215,31 @@ fn name_deletions(session: &mut Session<'_, '_>, listed: &Listed, flags: &Flags)
 
 fn read(session: &mut Session<'_, '_>, service: &mut Service) -> Result<Vec<Volume>, Failure> {
     Ok(service.get::<Listed>(session, "/v2/volumes")?.volumes)
+}
+
+/// Refuses to go on if destroying this app or group would delete its volumes at once.
+pub(super) fn require_retention(
+    session: &mut Session<'_, '_>,
+    framework: Option<&str>,
+    name: &str,
+    is_group: bool,
+) -> Result<(), Failure> {
+    let listed: Listed = Service::named(session, framework)?.get(session, "/v2/volumes")?;
+    let is_lost = |one: &Volume| match is_group {
+        true => is_chosen(&one.app_id, Some(name)),
+        false => one.app_id == absolute(name),
+    };
+    if listed.keep_seconds > 0 || !listed.volumes.iter().any(is_lost) {
+        return Ok(());
+    }
+    let mut words = vec!["destroy", name];
+    words.extend(is_group.then_some("--group"));
+    let text = format!(
+        "nothing was changed: this scheduler would also delete the volumes of {name} at once. To \
+         delete them too, run: {}",
+        command(&words)
+    );
+    Err(Failure::new(code::REFUSED, session.shown(&text)))
 }
 
 /// Lists the app's volumes that remain after its attached volumes were wiped. They may be the only
@@ -335,12 +356,24 @@ impl Verb {
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
     let mut service = Service::named(session, flags.framework.as_deref())?;
-    let listed: Listed = service.get(session, "/v2/volumes")?;
     let Some(verb) = &flags.verb else {
-        list(session, &listed, flags)?;
-        name_deletions(session, &listed, flags);
-        return Ok(());
+        let wanted = flags.app.as_deref();
+        return flags.shown.list(
+            session,
+            flags.json,
+            &["id", "name"],
+            &mut |session, is_json| {
+                let listed: Listed = service.get(session, "/v2/volumes")?;
+                list(session, &listed, wanted, is_json)?;
+                if !is_json {
+                    name_deletions(session, &listed, wanted);
+                }
+                Ok(())
+            },
+        );
     };
+    refuse_before_subcommand(&flags.shown)?;
+    let listed: Listed = service.get(session, "/v2/volumes")?;
     let meaning = verb.meaning(session, &mut service, &listed)?;
     let is_named = meaning.is_named();
     let copies = named::as_owned(&listed);
@@ -415,8 +448,12 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
     }
 }
 
-fn list(session: &mut Session<'_, '_>, listed: &Listed, flags: &Flags) -> Result<(), Failure> {
-    let wanted = flags.app.as_deref();
+fn list(
+    session: &mut Session<'_, '_>,
+    listed: &Listed,
+    wanted: Option<&str>,
+    is_json: bool,
+) -> Result<(), Failure> {
     let mut own = Vec::from_iter(
         listed
             .volumes
@@ -425,7 +462,7 @@ fn list(session: &mut Session<'_, '_>, listed: &Listed, flags: &Flags) -> Result
     );
     own.sort_by(|one, other| one.app_id.cmp(&other.app_id));
     let copies = named::chosen(listed, wanted);
-    if flags.json {
+    if is_json {
         return own.iter().chain(&copies).try_for_each(|one| {
             let json = serde_json::to_string(one).expect("plain data");
             session.say(format_args!("{}", json_line(&json)))

@@ -46,7 +46,7 @@ pub fn definition(session: &mut Session<'_, '_>, wanted: &Wanted<'_>) -> Result<
             let has_mounts = wanted.flags.app_volumes;
             if has_mounts && !app.has_mounts() {
                 let text = format!(
-                    "--app_volumes needs an app that mounts named volumes, and {} mounts none",
+                    "--app-volumes needs an app that mounts named volumes, and {} mounts none",
                     app.id
                 );
                 return Err(Failure::usage(text));
@@ -149,6 +149,9 @@ fn apply(flags: &CommandFlags, words: &[String], job: &mut Value) {
     }
     for (name, value) in &flags.env {
         set_variable(job, json!({ "name": name, "value": value }));
+    }
+    for (key, amount) in flags.resources.iter().flatten() {
+        job[key] = amount.clone();
     }
     if let Some(cpus) = flags.cpus {
         job["cpus"] = json!(cpus);

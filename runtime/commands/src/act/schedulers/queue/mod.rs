@@ -7,6 +7,7 @@ mod submit;
 use super::{Common, Consent, make, span};
 use crate::contexts::To;
 use crate::failure::Failure;
+use crate::list::refuse_before_subcommand;
 use crate::session::Session;
 use crate::things::queue::{self, ListFlags};
 use crate::things::schedulers::Scheduler;
@@ -33,7 +34,6 @@ pub struct Flags {
 #[derive(Clone, Debug, Subcommand)]
 enum Verb {
     /// List the unfinished submissions, and the last finished ones. This is the default.
-    #[command(alias = "ls")]
     List(ListFlags),
     /// Submit a script or a command, and print its ID. It waits in the queue until it can run.
     Submit(Box<submit::Flags>),
@@ -93,9 +93,7 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
     let Some(verb) = &flags.verb else {
         return queue::list(session, &of, &flags.list);
     };
-    if flags.list != ListFlags::default() {
-        return Err(Failure::usage("put the flags after the subcommand"));
-    }
+    refuse_before_subcommand(&flags.list)?;
     match verb {
         Verb::List(list) => queue::list(session, &of, list),
         Verb::Submit(work) => submit::run(session, work, &common(work.consent)),

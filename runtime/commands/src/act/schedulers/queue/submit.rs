@@ -60,7 +60,7 @@ pub struct Flags {
     #[command(flatten)]
     command: CommandFlags,
     /// GPUs for the command.
-    #[arg(long, value_name = "COUNT")]
+    #[arg(long, value_name = "COUNT", conflicts_with = "resources")]
     gpus: Option<u32>,
     /// Set a variable to the value of a secret. May be repeated.
     #[arg(long, value_name = "NAME=SECRET", value_parser = variable)]

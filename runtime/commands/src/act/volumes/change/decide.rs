@@ -1,4 +1,4 @@
-//! Volume commands that copy no data: `take-back`, `set-aside` and `wipe`.
+//! Volume commands that copy no data: `undelete`, `set-aside` and `wipe`.
 
 use super::super::{Listed, Steps, Volume, attached, missing, several};
 use super::waiter::Waiter;
@@ -17,7 +17,7 @@ use tepui_api::act::Preview;
 const DELETION_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl<'c> Changer<'c, '_, '_> {
-    /// Selects the volumes for `take-back NAME`: one volume by id, or those most recently detached
+    /// Selects the volumes for `undelete NAME`: one volume by id, or those most recently detached
     /// from an app.
     fn taken(&self, name: &str) -> Result<Vec<&'c Volume>, Failure> {
         let is_meant = |one: &&Volume| one.id == name || one.app_id == absolute(name);
@@ -179,7 +179,7 @@ impl<'c> Changer<'c, '_, '_> {
             if recovered.contains(&id) {
                 note.push_str(&format!(
                     " But {id} is idle: {app} runs on other data. To switch, run `tepui volumes \
-                     set-aside {id}`, and then `tepui volumes take-back {id} --replace USED_ID`."
+                     set-aside {id}`, and then `tepui volumes undelete {id} --replace USED_ID`."
                 ));
             }
         }

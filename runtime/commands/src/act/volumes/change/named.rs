@@ -1,4 +1,4 @@
-//! `take-back`, `set-aside` and `wipe` for named volumes.
+//! `undelete`, `set-aside` and `wipe` for named volumes.
 
 use super::super::named::{copy, several, unknown};
 use super::super::{Listed, Steps, Volume};

@@ -3,9 +3,8 @@
 
 use std::sync::Arc;
 use tepui_api::model::{Amounts, Task};
-use tepui_api::query::mebibytes;
 use tepui_core::allocator::Wanted;
-use tepui_core::resources::{Quantities, Resources, Role};
+use tepui_core::resources::{Quantities, Resources, Role, written};
 
 const EXAMPLE: &str = "write for example cpus=1,mem=2g,gpus=1,model=A100,ports=80|443";
 
@@ -40,14 +39,14 @@ pub(crate) fn of_resources(text: &str) -> Result<Wanted, String> {
 pub(crate) fn of_text(text: &str) -> Result<Wanted, String> {
     let mut list = Vec::new();
     let mut models = Vec::new();
-    for part in text.split(',') {
-        let wrong = || format!("'{part}' is not understood: {EXAMPLE}.");
-        match part.split_once('=').ok_or_else(wrong)? {
+    for part in written::parts(text) {
+        let wrong = || format!("'{}' is not understood: {EXAMPLE}.", part.text);
+        match (part.name, part.value.ok_or_else(wrong)?) {
             ("model", names) => models.extend(names.split('|').map(str::to_owned)),
-            (name @ ("cpus" | "gpus"), value) => list.push(format!("{name}:{value}")),
-            (name @ ("mem" | "disk"), value) => {
-                list.push(format!("{name}:{}", mebibytes(value).ok_or_else(wrong)?));
+            (name @ ("cpus" | "gpus" | "mem" | "disk"), _) => {
+                list.push(format!("{name}:{}", part.amount().ok_or_else(wrong)?));
             }
+            ("ports", ranges) if ranges.starts_with('[') => list.push(format!("ports:{ranges}")),
             ("ports", ports) => {
                 let ranges = ports.split('|').map(|port| format!("{port}-{port}"));
                 list.push(format!("ports:[{}]", ranges.collect::<Vec<_>>().join(",")));

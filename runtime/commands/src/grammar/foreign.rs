@@ -1,0 +1,219 @@
+//! Advice for a command that does not exist: one from another tool, or a misspelt one.
+
+use super::NOUNS;
+use crate::find::short;
+
+/// Words that users know from Docker, Kubernetes, Slurm and Mesos, with what to do instead.
+pub const FOREIGN_COMMANDS: &[(&str, &str)] = &[
+    (
+        "apply deploy up update upgrade edit set",
+        "`tepui run FILE` deploys or updates what a file defines.",
+    ),
+    (
+        "create add",
+        "`tepui run FILE` creates apps and jobs. For other objects, add a noun, as in `tepui \
+         secret create NAME`.",
+    ),
+    (
+        "diff",
+        "`tepui run FILE --dry-run` shows what would change.",
+    ),
+    (
+        "delete rm remove",
+        "`tepui destroy ID` deletes an app. For other objects, add a noun, as in `tepui secret \
+         delete NAME`.",
+    ),
+    (
+        "down",
+        "`tepui destroy --group PROJECT` takes a Compose project down.",
+    ),
+    (
+        "compose",
+        "`tepui run compose.yaml` deploys a project. `tepui apps PROJECT` and `tepui logs \
+         PROJECT` show it, and `tepui destroy --group PROJECT` takes it down.",
+    ),
+    (
+        "list get show describe inspect",
+        "`tepui apps ID` shows an app. For other objects, add a noun, as in `tepui tasks list`.",
+    ),
+    (
+        "ps",
+        "`tepui tasks` lists containers, and `tepui apps` lists services.",
+    ),
+    (
+        "stop",
+        "`tepui scale APP 0` stops an app and keeps it, `tepui kill TASK` stops one task, and \
+         `tepui abort JOB` stops a run. To stop Tepui on this host: systemctl stop \
+         tepui.target, or Ctrl-C where it runs.",
+    ),
+    (
+        "log attach tail",
+        "`tepui logs APP --follow` shows the output of an app, a job or a task.",
+    ),
+    (
+        "ssh shell",
+        "`tepui exec APP -- sh` opens a shell in a container.",
+    ),
+    ("stats", "`tepui top` shows what tasks use."),
+    (
+        "info cluster cluster-info health",
+        "`tepui status` shows the state of the cluster.",
+    ),
+    (
+        "ui dashboard",
+        "`tepui login --link` prints a link to the web UI.",
+    ),
+    (
+        "swarm",
+        "`tepui init` creates a cluster, and `tepui join` adds a host to it.",
+    ),
+    (
+        "image images pull push rmi registry",
+        "Agents pull the `image` of an app themselves, and `tepui apps ID` shows it. Tepui \
+         stores no images.",
+    ),
+    (
+        "build",
+        "`tepui run compose.yaml --build` builds the images of a Compose project.",
+    ),
+    (
+        "deployments deployment deploys",
+        "`tepui apps` lists the apps and the state of their deployments.",
+    ),
+    (
+        "rollout history undo",
+        "`tepui apps ID` shows a rolling update and the versions. See also `tepui restart`, \
+         `tepui rollback`, `tepui pause` and `tepui resume`.",
+    ),
+    (
+        "autoscale hpa",
+        "Add `autoscale` to an app, and deploy it with `tepui run FILE`.",
+    ),
+    (
+        "ingress ingresses routes expose port port-forward svc",
+        "Add `publish` to an app. `tepui domains` lists what is published, and `tepui apps ID` \
+         shows the address of each instance.",
+    ),
+    (
+        "configmap configmaps configs",
+        "`tepui secret set NAME --file PATH` stores a configuration file.",
+    ),
+    (
+        "config",
+        "`tepui context` switches between clusters, and `tepui secret` stores configuration \
+         files.",
+    ),
+    (
+        "namespace namespaces ns",
+        "An ID such as /shop/web puts an app into a group. `tepui apps /shop` lists it.",
+    ),
+    ("pv pvc", "`tepui volumes` lists persistent volumes."),
+    (
+        "cordon taint",
+        "`tepui deactivate AGENT` keeps new tasks off a host.",
+    ),
+    (
+        "uncordon undrain",
+        "`tepui reactivate AGENT` lets a host take tasks again.",
+    ),
+    (
+        "label",
+        "Set `attributes` in the node.toml of a host. `tepui agents --attribute NAME=VALUE` \
+         finds hosts by them.",
+    ),
+    (
+        "auth can-i",
+        "`tepui whoami` shows your permissions, and `tepui who-can ACTION` those of others.",
+    ),
+    (
+        "explain",
+        "`tepui why NAME` explains what waits or fails, and `tepui schema` lists the fields.",
+    ),
+    (
+        "wait",
+        "`tepui queue wait ID` waits for a submission, and `tepui tasks --until CONDITION` for \
+         tasks.",
+    ),
+    (
+        "sbatch submit qsub",
+        "`tepui queue submit SCRIPT` submits batch work.",
+    ),
+    (
+        "srun salloc",
+        "`tepui run -- COMMAND` runs a command now, and `tepui queue submit --wait -- COMMAND` \
+         waits for its turn.",
+    ),
+    ("squeue qstat", "`tepui queue` lists the submissions."),
+    (
+        "sacct",
+        "`tepui queue --all` includes the finished submissions.",
+    ),
+    (
+        "sshare sprio",
+        "`tepui queue --usage` shows what decides the order.",
+    ),
+    (
+        "scancel cancel qdel",
+        "`tepui queue cancel ID` cancels a submission.",
+    ),
+    (
+        "scontrol sstat seff",
+        "`tepui queue show ID` shows a submission, and `tepui agents NAME` a host.",
+    ),
+    (
+        "sinfo partitions",
+        "`tepui agents` lists the hosts and their free resources.",
+    ),
+    (
+        "restore undelete",
+        "`tepui volumes restore` restores a backup, and `tepui volumes undelete` recovers a \
+         volume.",
+    ),
+    (
+        "slave",
+        "`tepui agent` runs an agent, and `tepui agents` lists them.",
+    ),
+    ("marathon", "`tepui service` runs the scheduler for apps."),
+    ("chronos", "`tepui cron` runs the scheduler for jobs."),
+];
+
+/// The error for `words`, whose first is none of `commands`.
+pub fn unknown<'a>(words: &[&str], commands: impl Iterator<Item = &'a str>) -> String {
+    let first = words.first().copied().unwrap_or_default();
+    let advice_for = |word: &str| {
+        let mut all = FOREIGN_COMMANDS.iter();
+        let found = all.find(|(names, _)| names.split(' ').any(|name| name == word));
+        found.map(|(_, advice)| String::from(*advice))
+    };
+    // In `get ingress`, the noun says more than the verb.
+    let of_noun = super::verb(first).and_then(|_| advice_for(words.get(1)?));
+    let advice = of_noun.or_else(|| advice_for(first));
+    let advice = advice.unwrap_or_else(|| match nearest(first, commands) {
+        Some(name) => format!("Did you mean `tepui {name}`?"),
+        None => String::from("`tepui help --all` lists all commands."),
+    });
+    format!("there is no command '{}'. {advice}", short(first))
+}
+
+/// The command that differs from `word` by a slip of the fingers. A looser match would suggest
+/// unrelated commands, some of which are destructive.
+fn nearest<'a>(word: &str, commands: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    let most = if word.len() < 8 { 1 } else { 2 };
+    let mut names = Vec::from_iter(commands);
+    names.extend(NOUNS.iter().flat_map(|noun| noun.names));
+    let distance = |name: &&str| strsim::osa_distance(word, name);
+    let nearest = names.into_iter().min_by_key(distance)?;
+    (distance(&nearest) <= most).then_some(nearest)
+}
+
+#[test]
+fn only_close_commands_are_suggested() {
+    let advice = |line: &str| {
+        let words = Vec::from_iter(line.split(' '));
+        unknown(&words, ["status", "rescind"].into_iter())
+    };
+    assert!(advice("stauts").ends_with("Did you mean `tepui status`?"));
+    assert!(advice("volums").ends_with("Did you mean `tepui volumes`?"));
+    assert!(advice("revision").ends_with("lists all commands."));
+    assert!(advice("get ingress").contains("`tepui domains`"));
+}

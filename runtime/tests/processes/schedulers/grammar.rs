@@ -1,0 +1,126 @@
+//! The forms `tepui NOUN VERB`, and the flags that all lists share.
+
+use super::pages::{file, run, says};
+use crate::support::cluster::Cluster;
+use crate::support::secure::SecureCluster;
+use serde_json::{Value, json};
+
+fn app(id: &str) -> Value {
+    json!({ "id": id, "cmd": "sleep 600", "cpus": 0.1, "mem": 32 })
+}
+
+fn start() -> (Cluster, impl Sized) {
+    let site = Cluster::start(1, 1);
+    let service = site.service(&["--task_min_uptime=0"]);
+    (site.masters[0].api).until("/tepui/v1/apps", "the scheduler is found", |_| true);
+    (site, service)
+}
+
+#[test]
+fn a_verb_stays_a_name_where_something_has_it() {
+    let (site, _service) = start();
+    says(&site, &["app", "create", &file(&site, &app("web"))]);
+    assert_eq!(says(&site, &["apps", "list", "-o", "name"]), "/web\n");
+    assert!(says(&site, &["app", "show", "/web"]).starts_with("/web  running"));
+
+    says(&site, &["run", &file(&site, &app("list"))]);
+    let (code, out, errors) = run(&site, &["apps", "list"]);
+    assert!(code == 0 && out.starts_with("/list  running"), "{out}");
+    assert!(errors.contains("is read as a name"), "{errors}");
+
+    // This has always been a search for two words, and must not kill anything.
+    says(&site, &["run", &file(&site, &app("delete"))]);
+    let task = says(&site, &["tasks", "delete", "-o", "name"]);
+    assert!(task.starts_with("delete."), "{task}");
+    says(&site, &["tasks", "delete", task.trim()]);
+    assert!(says(&site, &["tasks", task.trim()]).contains("running"));
+}
+
+#[test]
+fn create_replaces_nothing_and_delete_takes_no_volume_along() {
+    let (site, _service) = start();
+    let mut db = app("shop/db");
+    db["volumes"] = json!([{ "path": "data", "size": 16 }]);
+    says(&site, &["app", "create", &file(&site, &db)]);
+    db["mem"] = json!(64);
+    let (code, _, errors) = run(&site, &["app", "create", &file(&site, &db), "--yes"]);
+    assert!(code == 1 && errors.contains("exists already"), "{errors}");
+    for (noun, name) in [("app", "/shop/db"), ("group", "/shop")] {
+        let (code, _, errors) = run(&site, &[noun, "delete", name, "--yes"]);
+        assert!(code == 5 && errors.contains("tepui destroy"), "{errors}");
+    }
+    assert_eq!(
+        says(&site, &["volume", "ls", "-o", "name"]).lines().count(),
+        1
+    );
+    says(&site, &["app", "rm", "/shop/db", "--wipe", "--yes"]);
+    assert_eq!(says(&site, &["apps", "-o", "name"]), "");
+
+    let create = ["secret", "create", "key", "--file", &file(&site, &db)];
+    says(&site, &create);
+    assert!(run(&site, &create).2.contains("exists already"));
+    assert!(says(&site, &["secrets", "show", "key"]).contains("key"));
+    assert_eq!(run(&site, &["secrets", "show", "ke"]).0, 3);
+    says(&site, &["secret", "rm", "key", "--yes"]);
+}
+
+#[test]
+fn every_list_has_the_shared_flags() {
+    let site = SecureCluster::start(&[]);
+    for noun in [
+        "apps",
+        "jobs",
+        "queue",
+        "tasks",
+        "volumes",
+        "backups",
+        "secrets",
+        "domains",
+        "balancers",
+        "hosts",
+        "agents",
+        "roles",
+        "operations",
+        "users",
+        "tokens",
+        "notifications",
+    ] {
+        site.says(&[noun, "list", "--wide"]);
+        let rows = site.says(&[noun, "list", "-o", "json"]);
+        let names = site.says(&[noun, "list", "-o", "name"]);
+        assert!(!names.lines().any(str::is_empty), "{noun}: {names}");
+        if noun != "notifications" {
+            assert_eq!(names.lines().count(), rows.lines().count(), "{noun}");
+        }
+    }
+    let watched = site.run(&["users", "list", "-o", "name", "--watch", "--timeout=1s"]);
+    assert_eq!(watched.status.code(), Some(124));
+    assert_eq!(
+        watched.stdout,
+        site.says(&["users", "-o", "name"]).as_bytes()
+    );
+}
+
+#[test]
+fn every_flag_reads_resources_in_every_form() {
+    let (site, _service) = start();
+    for form in [
+        "cpus=0.5,mem=1Gi",
+        "cpus:0.5;mem:1024",
+        "cpu=500m,memory=1024Mi",
+    ] {
+        assert!(says(&site, &["why", "--shape", form]).contains("would start now"));
+        let preview = says(
+            &site,
+            &["quota", "create", "a", "--limit", form, "--dry-run"],
+        );
+        assert!(
+            preview.contains("0.5 CPUs") && preview.contains("1 GiB"),
+            "{preview}"
+        );
+        says(
+            &site,
+            &["execute", "--resources", form, "--command", "true"],
+        );
+    }
+}
