@@ -1,6 +1,7 @@
 """Reads and writes through clients that have all MASTERS, until SIGTERM. `ansible` runs it.
 
-Prints `ok` or `failed` for each request, and `skipped` when a client tries the next master.
+Retries as the guide to upgrades asks. Prints `ok` or `retried` for each attempt, `failed` if a request has not succeeded
+within RETRY_SECONDS, and `skipped` when a client tries the next master.
 """
 
 import collections.abc
@@ -18,6 +19,7 @@ from pathlib import Path
 from marathon import MarathonApp, MarathonClient  # type: ignore
 
 collections.Iterable = collections.abc.Iterable  # type: ignore  # marathon-python uses this name.
+RETRY_SECONDS = 10
 masters, token, stop = sys.argv[1:], Path("operator.token").read_text().strip(), threading.Event()
 
 
@@ -28,12 +30,15 @@ class Skipped(logging.Handler):
 
 
 def repeat(name: str, request: Callable[[], object]) -> None:
+    succeeded = time.monotonic()
     while not stop.wait(0.3):
         try:
             request()
+            succeeded = time.monotonic()
             sys.stdout.write(f"ok: {name}\n")
         except Exception as error:  # noqa: BLE001 - any error is a failed request
-            sys.stdout.write(f"failed: {name}: {getattr(error, 'output', error)!r}\n")
+            outcome = "retried" if time.monotonic() - succeeded < RETRY_SECONDS else "failed"
+            sys.stdout.write(f"{outcome}: {name}: {getattr(error, 'output', error)!r}\n")
 
 
 def load(order: list[str]) -> None:
