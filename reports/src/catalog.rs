@@ -82,8 +82,8 @@ const HYPERQUEUE: Argument = Program {
     name: "target/hyperqueue/bin/python",
 };
 
-/// The reports that are most likely to find a bug come first, because a fix makes almost all reports
-/// stale.
+/// The reports that are most likely to find a bug come first, because a fix makes almost all
+/// reports stale.
 pub(crate) const REPORTS: &[Entry] = &[
     entry("swarm", &[Binary]),
     entry("predictions", &[]),

@@ -1,5 +1,5 @@
 //! What each report was measured under. A new report ends with a table of its conditions.
-//! Publishing moves that table into one file for all reports, and leaves the commit and the command.
+//! Publishing moves that table into one file for all reports, and leaves the commit and command.
 
 use crate::commands::Error;
 use crate::csv::{self, Record};
@@ -40,8 +40,8 @@ pub(crate) fn are_moved(report: &str) -> bool {
     report.lines().any(|line| line.starts_with(FOOTER))
 }
 
-/// Stores the conditions of a new report in `directory`, and returns the report without their table.
-/// `None` if the report does not end with that table.
+/// Stores the conditions of a new report in `directory`, and returns the report without their
+/// table. `None` if the report does not end with that table.
 pub(crate) fn move_to_file(
     directory: &Path,
     name: &str,

@@ -143,8 +143,8 @@ fn the_script_of_a_report_is_run_and_its_result_is_published() {
         return tepui_check::skip("needs root");
     }
     let script = "reports/nomad/compare.py";
-    let report = "# A\n\nOn the same host, $(basename \"$2\").\n\n| measured under |  |\n|---|---|\n\
-        | commit | $(git rev-parse HEAD) |";
+    let report = "# A\n\nOn the same host, $(basename \"$2\").\n\n\
+        | measured under |  |\n|---|---|\n| commit | $(git rev-parse HEAD) |";
     let text = format!("#!/bin/sh\nmkdir -p \"$4\" && echo \"{report}\" >\"$4/nomad.md\"\n");
     checkout.write(script, &text);
     fs::set_permissions(checkout.path(script), fs::Permissions::from_mode(0o755)).unwrap();

@@ -77,11 +77,7 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
         };
         let name = tasks.file_stem().unwrap_or_default().to_string_lossy();
         let name = name.trim_start_matches("openb_pod_list_");
-        let verdict = compared.verdict();
-        report.result(format!(
-            "{}, with the task list `{name}`.",
-            verdict.trim_end_matches('.')
-        ));
+        report.result(format!("**Task list `{name}`:** {}", compared.verdict()));
         for (what, value) in COLUMNS {
             header.push(format!("`{name}`: {what}"));
             for (row, order) in rows.iter_mut().zip(&options.orders) {

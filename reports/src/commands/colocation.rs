@@ -93,10 +93,13 @@ fn preemption(options: &Options, binary: &Path, report: &mut Report) -> Result<(
             site.destroy(&id)?;
         }
         site.cancel(&submission, 0)?;
-        results.push(format!("{} if that {name}", seconds(quantile(&times, 0.5))));
+        results.push(format!(
+            "{} if the work {name}",
+            seconds(quantile(&times, 0.5))
+        ));
     }
     let results = results.join(", and in ");
-    report.result(format!("An app gets the place of batch work in {results}."));
+    report.result(format!("An app preempts batch work in {results}."));
     Ok(())
 }
 
@@ -160,8 +163,8 @@ fn borrowing(options: &Options, binary: &Path, report: &mut Report) -> Result<()
         )
     };
     report.result(format!(
-        "Batch work on a service's idle CPUs takes the host from {:.0} % to {:.0} % busy, and the \
-         service's 99th percentile from {:.2} ms to {:.2} ms.",
+        "Batch work on a service's idle CPUs takes the host from {:.0} % to {:.0} % busy, and \
+         the service's 99th percentile from {:.2} ms to {:.2} ms.",
         median(0, |phase| phase.host_percent),
         median(1, |phase| phase.host_percent),
         median(0, |phase| phase.p99_ms),
@@ -185,7 +188,7 @@ fn borrowing(options: &Options, binary: &Path, report: &mut Report) -> Result<()
 
 /// Each pair has the phase without batch work first.
 fn compare(pairs: &[[Phase; 2]]) -> Table {
-    let mut table = Table::new(&["", "alone", "with batch work", "ratio", "range of ratios"]);
+    let mut table = Table::new(&["measure", "alone", "with batch work", "ratio", "range"]);
     for (name, figure) in FIGURES {
         let side = |index: usize| Vec::from_iter(pairs.iter().map(|pair| figure(&pair[index])));
         let ratio = |[alone, shared]: &[Phase; 2]| figure(shared) / figure(alone);

@@ -100,17 +100,17 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     let measured: Measured = setup.measure(&arguments)?;
     let mut report = Report::new("Failover", &real_isolation(setup)?);
     report.result(format!(
-        "After {what}, another master leads in {}, and all agents are back in {}. {} of {tasks} \
-         tasks were lost in {kills} failovers.",
+        "After {what}, another master leads in {}, and all agents are back in {}. In {kills} \
+         failovers, {} of {tasks} running tasks were lost.",
         ms(measured.new_leader.p50_ms),
         ms(measured.agents_back.p50_ms),
         measured.tasks_lost
     ));
     report.table(table(&measured));
     report.method(format!(
-        "Three masters and {agents} agents run as real processes on one host. Times are medians, \
-         from the leader's last activity. Mesos 1.12.0 was measured after `kill -9`, with ZooKeeper's \
-         default session timeout of 10 s."
+        "Three masters and {agents} agents run as real processes on one host. Times are \
+         medians, from the leader's last activity. Mesos 1.12.0 was measured after `kill -9`, \
+         with ZooKeeper's default session timeout of 10 s."
     ));
     let file = match how {
         How::Kill => "failover".to_owned(),

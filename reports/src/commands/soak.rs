@@ -233,8 +233,8 @@ fn command(options: &Options, seed: u64) -> String {
 fn summary(outcome: &Outcome) -> String {
     let Outcome { writes, .. } = outcome;
     format!(
-        "{} faults in {:.0} minutes lost or duplicated none of {} acknowledged writes and {} tasks, \
-         and left nothing behind",
+        "{} faults in {:.0} minutes: none of {} acknowledged writes and {} tasks was lost or \
+         duplicated, and nothing was left behind",
         count(outcome.faults.len()),
         outcome.seconds / 60.0,
         count(writes.acknowledged),
@@ -247,7 +247,7 @@ fn report(options: &Options, seed: u64, outcome: &Outcome, setup: &Setup) -> Res
     let isolation = real_isolation(setup).unwrap_or_else(|Error(why)| format!("unknown: {why}"));
     let mut report = Report::new(options.title(), &isolation);
     report.result(match &outcome.failure {
-        None => format!("In a real cluster, {}.", summary(outcome)),
+        None => format!("A real cluster survived {}.", summary(outcome)),
         Some(failure) => format!(
             "Failed after {} faults. Expected: {}. Seen: {}",
             outcome.faults.len(),

@@ -112,8 +112,8 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     let mut report = Report::new("Simulated and real timings", isolation);
     let [failover, reregistration, launch] = accurate;
     report.result(format!(
-        "The simulated failover is within {TOLERANCE_PERCENT} % of the real one in {failover} of {} \
-         scenarios, re-registration in {reregistration}, and the launch of a task in {launch}.",
+        "The simulated failover is within {TOLERANCE_PERCENT} % of the real one in {failover} of \
+         {} scenarios, re-registration in {reregistration}, and the launch of a task in {launch}.",
         names.count()
     ));
     report.table(table);

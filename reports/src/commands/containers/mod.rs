@@ -101,8 +101,8 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
         count(options.many)
     ));
     report.method(
-        "The responding task has 1 CPU, and gets a request every 2 ms. Its neighbours have 0.1 CPUs \
-         and 256 MiB. The memory hog restarts whenever the kernel kills it, and the fork bomb \
+        "The responding task has 1 CPU, and gets a request every 2 ms. Its neighbours have 0.1 \
+         CPUs and 256 MiB. The memory hog restarts whenever the kernel kills it, and the fork bomb \
          starts as many processes as its limit allows.",
     );
     report.write(setup, "containers")

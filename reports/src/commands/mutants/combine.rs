@@ -60,8 +60,8 @@ fn next_body(source: &str, mut position: usize) -> Option<Range<usize>> {
     None
 }
 
-/// Whether `patched` differs from `original` only within the bodies of functions. A bug that changes
-/// a type or a constant needs a build of its own.
+/// Whether `patched` differs from `original` only within the bodies of functions. A bug that
+/// changes a type or a constant needs a build of its own.
 pub(super) fn is_switchable(original: &str, patched: &str) -> bool {
     Pieces::of(original).frames == Pieces::of(patched).frames
 }

@@ -93,11 +93,12 @@ pub(super) fn build(scratch: &Path, changed: &Files) -> Result<PathBuf, Error> {
         .env("CARGO_INCREMENTAL", "1")
         .env("CARGO_PROFILE_DEV_DEBUG", "0")
         .current_dir(&source);
-    // Most planted bugs cause warnings about unused code, so cargo's output is shown only if the
-    // build fails.
+    // Most planted bugs cause warnings about unused code, so only errors are shown.
     let output = at("cargo build", command.output())?;
     if !output.status.success() {
-        let why = String::from_utf8_lossy(&output.stderr);
+        let messages = String::from_utf8_lossy(&output.stderr);
+        let why = messages.lines().filter(|line| !line.contains("warning: "));
+        let why = Vec::from_iter(why).join("\n");
         return Err(Error(format!("the copy does not build:\n{why}")));
     }
     Ok(fs::canonicalize(

@@ -263,8 +263,8 @@ fn plant<'a>(mutant: &'a Mutant, options: &Options) -> Result<Planted<'a>, Error
     })
 }
 
-/// Builds one simulator with all shared bugs, each numbered by its index. Returns the changed files,
-/// and the simulator with no bug active. Bugs that break this build stop being shared.
+/// Builds one simulator with all shared bugs, each numbered by its index. Returns the changed
+/// files, and the simulator with no bug active. Bugs that break this build stop being shared.
 fn build_shared(scratch: &Path, bugs: &mut [Planted<'_>]) -> Result<(Files, Program), Error> {
     loop {
         let mut versions: BTreeMap<&String, Vec<(usize, &str)>> = BTreeMap::new();
