@@ -60,6 +60,8 @@ pub fn replay(nodes: &mut Nodes, release: &Path, name: &str) {
     // An intended change of default: with 10 draws, earlier releases reported "survives" after
     // trying only some of the losses.
     let recording = recording.replace("--draws VALUE default: 10", "--draws VALUE");
+    // An addition: this was no command, and now lists the agents.
+    let recording = recording.replace("status 2 tepui agent list", "status 2 tepui agent --list");
     probe::run(nodes, &probe::parse(&recording));
 }
 

@@ -97,7 +97,7 @@ fn a_volume_that_is_replaced_while_its_host_is_away_does_not_expire() {
 #[test]
 fn a_volume_that_may_have_newer_data_waits_for_a_decision() {
     for is_cut_off in [false, true] {
-        let mut host = Host::with(&db());
+        let mut host = Host::newest(&db());
         let first = host.used_key();
         let other = host.add("other");
         host.change(scaled(0));
@@ -135,8 +135,18 @@ fn a_volume_that_may_have_newer_data_waits_for_a_decision() {
 }
 
 #[test]
-fn a_restore_leaves_the_replaced_volume_with_a_note_and_without_an_expiry() {
+fn with_earlier_defaults_the_volume_that_a_restore_replaces_expires() {
     let mut host = Host::with(&db());
+    let other = host.add("other");
+    host.restore("/db", &other);
+    host.bench.wait(2 * DAY);
+    host.run(3);
+    assert_eq!((warnings(&host), host.deletions().len()), (vec![], 1));
+}
+
+#[test]
+fn a_restore_leaves_the_replaced_volume_with_a_note_and_without_an_expiry() {
+    let mut host = Host::newest(&db());
     let other = host.add("other");
     host.restore("/db", &other);
     host.bench.fail_over();

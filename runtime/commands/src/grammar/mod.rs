@@ -43,12 +43,14 @@ pub struct Translation {
 }
 
 /// The other reading of a command line such as `tepui apps list`: the apps that match `list`.
-/// Scripts may rely on it, so it takes precedence if anything matches.
+/// Scripts may rely on it, so it takes precedence if anything matches, or the verb's reading is
+/// invalid.
 #[derive(Debug, PartialEq, Eq)]
 pub struct AsName {
     pub words: Vec<OsString>,
-    /// A command that prints something if anything matches.
-    pub probe: Vec<OsString>,
+    /// A command that prints something if anything matches. `None` if the command waits for
+    /// matches, which need not exist yet.
+    pub probe: Option<Vec<OsString>>,
     /// Tells the user which reading was chosen.
     pub note: String,
 }
@@ -159,7 +161,7 @@ fn of_noun(noun: &'static Noun, words: &[OsString]) -> Translation {
             meant.extend([own, &words[..at], trailing].concat());
             let shown = Vec::from_iter(meant.iter().map(|word| word.to_string_lossy()));
             let shown = command(&Vec::from_iter(shown.iter().map(AsRef::<str>::as_ref)));
-            (Ok(meant), format!("Otherwise, run: {shown}"))
+            (Ok(meant), format!("For the verb, run: {shown}"))
         }
         Meaning::Elsewhere(advice) => {
             let text = format!("there is no command '{} {typed}'. {advice}", noun.names[0]);
@@ -168,10 +170,11 @@ fn of_noun(noun: &'static Noun, words: &[OsString]) -> Translation {
     };
     let as_name = noun.takes_names.then(|| {
         let probe = [noun.command, typed, "--json"].map(OsString::from);
+        let waits = words.iter().any(|word| word.to_string_lossy().starts_with("--until"));
         AsName {
             words: literal,
-            probe: [&probe[..], &connection_flags(words)].concat(),
-            note: format!("'{typed}' is read as a name, because something matches it. {instead}"),
+            probe: (!waits).then(|| [&probe[..], &connection_flags(words)].concat()),
+            note: format!("'{typed}' is read as a name to search for. {instead}"),
         }
     });
     Translation {
@@ -269,7 +272,7 @@ mod tests {
     fn a_verb_that_could_be_a_name_is_looked_up_in_the_same_cluster() {
         let found = translate(&words("task delete web.1 -y --context prod")).as_name;
         let probe = words("tasks delete --json --context prod");
-        assert_eq!(found.unwrap().probe, probe);
+        assert_eq!(found.unwrap().probe, Some(probe));
         assert_eq!(translate(&words("delete task web.1")).as_name, None);
     }
 }

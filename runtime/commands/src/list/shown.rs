@@ -76,7 +76,7 @@ pub fn refuse_before_subcommand<T: Default + PartialEq>(flags: &T) -> Result<(),
 }
 
 impl Shown {
-    /// Prints a list as the flags ask. `keys` are the fields of its JSON that may hold a row's
+    /// Prints a list as the flags ask. `keys` are the paths in its JSON that may hold a row's
     /// name; the first that is not empty is used.
     pub fn list(
         &self,
@@ -132,7 +132,7 @@ fn names(session: &mut Session<'_, '_>, keys: &[&str], print: Print<'_>) -> Resu
         // `tepui notify` prints one object for all receivers.
         let rows = object["receivers"].as_array();
         for row in rows.map_or(std::slice::from_ref(&object), Vec::as_slice) {
-            let name = keys.iter().find_map(|key| match &row[*key] {
+            let name = keys.iter().find_map(|key| match row.pointer(&format!("/{key}"))? {
                 Value::String(name) if !name.is_empty() => Some(name.clone()),
                 Value::Number(number) => Some(number.to_string()),
                 _ => None,

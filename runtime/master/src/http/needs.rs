@@ -47,7 +47,7 @@ fn web_ui_need(path: &str) -> Option<Need> {
     Some(match path {
         login::LOGIN | login::LOGOUT => Need::Anybody,
         _ if path.starts_with(assets::DIRECTORY) => Need::Anybody,
-        _ if path.starts_with("/manual/") => Need::Named,
+        _ if path == "/manual" || path.starts_with("/manual/") => Need::Named,
         // Each page checks its own permission, so that its refusal can offer a logout button.
         "/" | "/master/" => Need::Named,
         _ if path.starts_with("/ui/") || !methods(&[ROUTES, PAGES], path).is_empty() => Need::Named,

@@ -85,7 +85,7 @@ impl Keyring {
     /// Stores keys durably.
     pub(super) async fn store(&self, Keys { keys }: Keys) -> Result<(), Refusal> {
         if format::get().version() < wire::OF_0_3 {
-            let why = "This master runs with the --wire_version of an earlier release.";
+            let why = "This master uses the wire format of an earlier release.";
             return Err(Refusal::NotFound(why.into()));
         }
         let directory = self.directory.clone();

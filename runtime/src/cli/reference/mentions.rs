@@ -11,8 +11,8 @@ use tepui_commands::grammar::{self, FOREIGN_COMMANDS, Meaning, NOUNS};
 /// The flags of other programs that pages name without their program.
 const FOREIGN_FLAGS: &str = include_str!("foreign_flags.txt");
 
-/// Directories without pages of today's manual.
-const SKIPPED: [&str; 5] = [".git", "target", "node_modules", "tests", "published"];
+/// Directories without pages about `tepui`.
+const SKIPPED: [&str; 5] = [".git", "target", "node_modules", "tests", "reports"];
 
 fn find_pages(directory: &Path, pages: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(directory).unwrap() {
@@ -170,9 +170,9 @@ fn every_command_and_flag_on_a_page_exists() {
 fn wrong_commands_and_flags_are_found() {
     let program = built();
     let check = |line| check_call(&program, &calls(line)[0]);
-    assert_eq!(check("sudo tepui app delete /web -y --dry_run"), Ok(()));
+    assert_eq!(check("sudo tepui app delete /web -y --dry-run"), Ok(()));
     for line in [
-        "tepui destroy /web --keep_volumes",
+        "tepui destroy /web --keep-volumes",
         "tepui destroy /web --dry",
         "cat x | tepui secret put x",
         "cargo plan fit -z",

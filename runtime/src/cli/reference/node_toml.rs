@@ -3,6 +3,7 @@
 use super::{check_page, default_value, description};
 use crate::cli::host::config::{self, AUTOMATIC, Role};
 use clap::Arg;
+use std::collections::BTreeMap;
 use std::fmt::Write;
 use toml::Value;
 
@@ -87,6 +88,8 @@ fn as_toml(value: &str) -> Value {
 fn the_reference_of_node_toml_is_up_to_date() {
     let mut text = String::from(INTRODUCTION);
     let mut problems = Vec::new();
+    // For each key with its description, the first table that has it.
+    let mut described = BTreeMap::new();
     for role in Role::ALL {
         let table = role.name();
         let command = role.command();
@@ -105,12 +108,19 @@ fn the_reference_of_node_toml_is_up_to_date() {
             if !NEED_DEVICES.contains(&key) {
                 problems.extend(config::check(&command, key, &value).err());
             }
-            let _ = writeln!(text, "\n### {table}.{key}\n\n{}", description(flag));
-            let _ = writeln!(
-                text,
-                "\n```toml\n[{table}]\n{key} = {}\n```",
-                as_toml(&value)
-            );
+            let description = description(flag);
+            let _ = writeln!(text, "\n### {table}.{key}\n");
+            let first = described.entry((key.to_owned(), description.clone()));
+            let first = *first.or_insert(table);
+            if first == table {
+                let _ = writeln!(
+                    text,
+                    "{description}\n\nExample: `{key} = {}`",
+                    as_toml(&value)
+                );
+            } else {
+                let _ = writeln!(text, "As [`{first}.{key}`](#{first}{key}).");
+            }
         }
     }
     assert!(problems.is_empty(), "{}", problems.join("\n"));

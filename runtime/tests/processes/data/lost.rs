@@ -289,11 +289,11 @@ fn a_confirmation_says_whether_a_replaced_volume_can_be_deleted_early() {
         saved.status.success().then_some(())
     });
     let preview = cluster.says(0, &["volumes", "restore", "/db", &file, "--dry-run"]);
-    assert!(preview.contains("is kept until you wipe it"), "{preview}");
+    let warning = "is deleted earlier if an app needs its disk space";
+    assert!(preview.contains(warning), "{preview}");
     cluster.add_agent(&["--resources=cpus:1;mem:256;disk:99"]);
     let to = &cluster.agents[1].api.0;
     let preview = cluster.says(0, &["volumes", "move", "/db", "--to", to, "--dry-run"]);
-    let warning = "is deleted earlier if an app needs its disk space";
     assert!(preview.contains(warning), "{preview}");
 }
 

@@ -35,7 +35,8 @@ fn a_master_serves_the_site_and_the_web_ui_links_into_it() {
     assert!(text("/ui/agents").contains("href=\"/manual/cluster/hosts.html\""));
     let page = text("/manual/cluster/hosts.html");
     assert!(page.contains("tepui drain") && !page.contains("<script>"));
-    assert!(text("/manual/").contains("searcher"));
+    assert!(text("/manual/index.html").contains("searcher"));
+    assert_eq!(get("/manual/").unwrap().status, 307);
     assert!(text("/manual/reference/api-routes.html").contains("GET /tepui/v1/agents"));
     assert_eq!(get("/manual/%2e%2e/manual/toc.html").unwrap().status, 404);
 }

@@ -133,5 +133,5 @@ fn the_help_has_groups_and_flags_have_both_spellings() {
     }
     let slave = run("slave --master=x");
     assert_eq!(slave.status.code(), Some(2));
-    assert!(String::from_utf8_lossy(&slave.stderr).contains("'tepui agent'"));
+    assert!(String::from_utf8_lossy(&slave.stderr).contains("`tepui agent`"));
 }

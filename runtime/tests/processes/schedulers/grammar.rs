@@ -11,7 +11,7 @@ fn app(id: &str) -> Value {
 
 fn start() -> (Cluster, impl Sized) {
     let site = Cluster::start(1, 1);
-    let service = site.service(&["--task_min_uptime=0"]);
+    let service = site.service(&["--task_min_uptime=0", "--mesos_role=apps"]);
     (site.masters[0].api).until("/tepui/v1/apps", "the scheduler is found", |_| true);
     (site, service)
 }
@@ -27,6 +27,11 @@ fn a_verb_stays_a_name_where_something_has_it() {
     let (code, out, errors) = run(&site, &["apps", "list"]);
     assert!(code == 0 && out.starts_with("/list  running"), "{out}");
     assert!(errors.contains("is read as a name"), "{errors}");
+
+    // These searches succeed although nothing matches.
+    assert_eq!(says(&site, &["events", "remove"]), "");
+    says(&site, &["tasks", "logs", "--until", "count=0"]);
+    assert_eq!(says(&site, &["apps", "/web", "-o", "name"]), "/web\n");
 
     // This has always been a search for two words, and must not kill anything.
     says(&site, &["run", &file(&site, &app("delete"))]);
@@ -110,14 +115,17 @@ fn every_flag_reads_resources_in_every_form() {
         "cpu=500m,memory=1024Mi",
     ] {
         assert!(says(&site, &["why", "--shape", form]).contains("would start now"));
-        let preview = says(
-            &site,
-            &["quota", "create", "a", "--limit", form, "--dry-run"],
+        says(&site, &["quota", "create", "a", "--limit", form, "--yes"]);
+        let role: Value = says(&site, &["quota", "show", "a", "--json"])
+            .parse()
+            .unwrap();
+        let limit = &role["limit"];
+        assert_eq!(
+            (&limit["cpus"], &limit["mem"]),
+            (&json!(0.5), &json!(1024.0)),
+            "{role}"
         );
-        assert!(
-            preview.contains("0.5 CPUs") && preview.contains("1 GiB"),
-            "{preview}"
-        );
+        says(&site, &["quota", "delete", "a", "--yes"]);
         says(
             &site,
             &["execute", "--resources", form, "--command", "true"],

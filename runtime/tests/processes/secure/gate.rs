@@ -25,8 +25,11 @@ const OPEN: [&str; 9] = [
 /// Routes that check a secret in the request, and refuse an empty one.
 const WITH_OWN_SECRET: [&str; 2] = ["/security/join", "/security/renew"];
 
-/// Routes for any authenticated caller. They describe the caller, or how to reach the cluster.
-const FOR_ANY_NAME: [&str; 7] = [
+/// Routes for any authenticated caller. They describe the caller, or how to reach the cluster, or
+/// they serve the manual.
+const FOR_ANY_NAME: [&str; 9] = [
+    "/manual",
+    "/manual/x",
     "/security/whoami",
     "/security/login",
     "/security/ticket",

@@ -3,7 +3,7 @@
 use super::webui::{serve, within};
 use axum::extract::Path;
 use axum::http::{HeaderValue, StatusCode, header};
-use axum::response::Response;
+use axum::response::{Redirect, Response};
 use std::path::PathBuf;
 use tepui_process::http::reply::{not_found, text};
 
@@ -25,9 +25,9 @@ fn directory() -> Option<PathBuf> {
     places.find(|place| place.join("toc.html").exists())
 }
 
-/// Handles `/manual/`.
-pub async fn index() -> Response {
-    page(Path(String::from("index.html"))).await
+/// Handles `/manual/`, which the server routes without its last slash.
+pub async fn index() -> Redirect {
+    Redirect::temporary("/manual/index.html")
 }
 
 /// Handles the paths below `/manual/`.

@@ -79,7 +79,7 @@ pub fn router(master: &MasterHttp) -> Routes {
         .merge(with_old_name("/files/debug", any(files::debug)))
         .route("/", any(webui::index))
         .route("/master/", any(webui::index))
-        .route("/manual/", any(manual::index))
+        .route("/manual", any(manual::index))
         .route("/manual/{*path}", any(manual::page))
         .route("/logging/toggle", any(logging))
         .route("/system/stats.json", any(system_page))
