@@ -184,7 +184,9 @@ fn parse_arguments() -> Result<Arguments, Failure> {
             return Ok(arguments);
         }
     }
-    let arguments = meant.map_err(Failure::usage)?.unwrap_or_else(|error| error.exit());
+    let arguments = meant
+        .map_err(Failure::usage)?
+        .unwrap_or_else(|error| error.exit());
     if let Some(note) = translation.note {
         report(note);
     }

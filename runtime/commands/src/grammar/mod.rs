@@ -170,7 +170,9 @@ fn of_noun(noun: &'static Noun, words: &[OsString]) -> Translation {
     };
     let as_name = noun.takes_names.then(|| {
         let probe = [noun.command, typed, "--json"].map(OsString::from);
-        let waits = words.iter().any(|word| word.to_string_lossy().starts_with("--until"));
+        let waits = words
+            .iter()
+            .any(|word| word.to_string_lossy().starts_with("--until"));
         AsName {
             words: literal,
             probe: (!waits).then(|| [&probe[..], &connection_flags(words)].concat()),

@@ -132,11 +132,13 @@ fn names(session: &mut Session<'_, '_>, keys: &[&str], print: Print<'_>) -> Resu
         // `tepui notify` prints one object for all receivers.
         let rows = object["receivers"].as_array();
         for row in rows.map_or(std::slice::from_ref(&object), Vec::as_slice) {
-            let name = keys.iter().find_map(|key| match row.pointer(&format!("/{key}"))? {
-                Value::String(name) if !name.is_empty() => Some(name.clone()),
-                Value::Number(number) => Some(number.to_string()),
-                _ => None,
-            });
+            let name = keys
+                .iter()
+                .find_map(|key| match row.pointer(&format!("/{key}"))? {
+                    Value::String(name) if !name.is_empty() => Some(name.clone()),
+                    Value::Number(number) => Some(number.to_string()),
+                    _ => None,
+                });
             session.say(format_args!("{}", plain(&name.unwrap_or_default())))?;
         }
     }

@@ -82,7 +82,7 @@ pub fn list(
     of: &Scheduler,
     flags: &ListFlags,
 ) -> Result<(), Failure> {
-    let keys = ["id", "submitter"];
+    let keys = ["id", "name"];
     flags
         .shown
         .list(session, flags.json, &keys, &mut |session, json| {

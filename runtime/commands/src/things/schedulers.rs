@@ -113,7 +113,9 @@ struct Selection<'a> {
 
 pub fn apps(session: &mut Session<'_, '_>, flags: &Apps) -> Result<(), Failure> {
     let print = &mut |session: &mut Session<'_, '_>, json| print_apps(session, flags, json);
-    flags.shown.list(session, flags.json, &["id", "app/id"], print)
+    flags
+        .shown
+        .list(session, flags.json, &["id", "app/id"], print)
 }
 
 fn print_apps(session: &mut Session<'_, '_>, flags: &Apps, json: bool) -> Result<(), Failure> {
