@@ -3,18 +3,21 @@
 # the registry, the CAs and the site's visitors.
 # shellcheck disable=SC2154 # `trial` sets the variables.
 
-# Runs before the hosts boot.
-prepare() {
-  local unit
+build_package() {
   CARGO_NET_OFFLINE=true "$hosts_top/runtime/deploy/release" --binary "$binary" --only deb --fast \
     --out "$HOSTS_DIR/dist" >"$HOSTS_DIR/release.log" 2>&1 ||
     fail "cannot build the package: $(cat "$HOSTS_DIR/release.log")"
+  checked 'built the package'
+}
+
+# Runs before the hosts boot.
+mask_units() {
+  local unit
   mkdir -p "$HOSTS_DIR/layer/etc/systemd/system"
   for unit in postgresql postgresql@ nginx docker-registry iperf3; do
     ln -s /dev/null "$HOSTS_DIR/layer/etc/systemd/system/$unit.service"
   done
   hosts_layers=$HOSTS_DIR/layer:$hosts_layers
-  checked 'built the package'
 }
 
 outside() { on 4 env -C /srv/trial timeout 180 "$@"; }
@@ -45,12 +48,18 @@ END_OF_FILE
     "curl -fsS --cacert ca.pem https://ca.example:$(($1 + 1000))/roots/0 >>roots.pem"
 }
 
+# install_on HOST PACKAGE: also restarts the units that are running.
+install_on() {
+  put "$1" "$2" /srv/tepui.deb
+  quietly on "$1" 'dpkg --force-unsafe-io -i /srv/tepui.deb && rm /srv/tepui.deb'
+}
+
+# start_services PACKAGE
 start_services() {
   local host file
   for host in 1 2 3 4; do
-    put $host "$HOSTS_DIR"/dist/tepui_*.deb /srv/tepui.deb
-    quietly on $host 'dpkg --force-unsafe-io -i /srv/tepui.deb && rm /srv/tepui.deb
-      echo 10.77.0.4 registry.example ca.example >>/etc/hosts
+    install_on $host "$1"
+    on $host 'echo 10.77.0.4 registry.example ca.example >>/etc/hosts
       echo 10.77.0.1 shop.example site1.example site2.example site3.example >>/etc/hosts'
   done
   for file in "$here"/{*.py,*.yaml,push-images,../registry.sh}; do
