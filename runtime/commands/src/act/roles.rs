@@ -2,7 +2,7 @@
 
 use super::{Consent, change};
 use crate::contexts::To;
-use crate::failure::Failure;
+use crate::failure::{Failure, code};
 use crate::list::{Kind, ListRequest, Terms, first, list, number, text};
 use crate::session::Session;
 use crate::short::Short;
@@ -37,6 +37,9 @@ enum QuotaVerb {
         /// `none` removes all.
         #[arg(long, value_name = "AMOUNTS")]
         limit: Option<String>,
+        /// Refuse to change an existing quota.
+        #[arg(long = "only_new")]
+        only_new: bool,
         #[command(flatten)]
         consent: Consent,
     },
@@ -101,6 +104,12 @@ fn role(session: &mut Session<'_, '_>, name: &str) -> Result<Option<RoleRow>, Fa
     Ok(roles.into_iter().find(|row| *row.role.name == *name))
 }
 
+fn exists_already(thing: &str, role: &str, command: &str) -> Failure {
+    let text =
+        format!("a {thing} for {role} exists already. To change it, use `tepui {command} set`");
+    Failure::new(code::FAILED, text)
+}
+
 /// Returns the role's guarantee, updated with the amounts in `text`.
 fn guarantee(mut now: Amounts, text: Option<&str>) -> Result<Amounts, Failure> {
     let Some(text) = text else { return Ok(now) };
@@ -153,14 +162,17 @@ pub fn quota(session: &mut Session<'_, '_>, flags: &Quota) -> Result<(), Failure
             role: name,
             guarantee: sure,
             limit: most,
+            only_new,
             consent,
-            ..
         }) => {
             let now = role(session, name)?;
             let (sure_now, most_now) = match &now {
                 Some(row) => (row.role.guarantee, row.role.limit),
                 None => Default::default(),
             };
+            if *only_new && (sure_now, most_now) != Default::default() {
+                return Err(exists_already("quota", name, "quota"));
+            }
             let guarantee = guarantee(sure_now, sure.as_deref())?;
             let limit = limit(most_now, most.as_deref())?;
             (name, (guarantee, limit), consent)
@@ -199,6 +211,9 @@ enum WeightVerb {
     Set {
         role: String,
         weight: f64,
+        /// Refuse to change a weight other than 1.
+        #[arg(long = "only_new")]
+        only_new: bool,
         #[command(flatten)]
         consent: Consent,
     },
@@ -224,11 +239,17 @@ pub fn weights(session: &mut Session<'_, '_>, flags: &Weights) -> Result<(), Fai
     let (role, weight, consent) = match &flags.verb {
         None => return list(session, WEIGHTS, &flags.short.listing(), &Terms::default()),
         Some(WeightVerb::Set {
-            role,
+            role: name,
             weight,
+            only_new,
             consent,
-            ..
-        }) => (role, *weight, consent),
+        }) => {
+            let is_set = |row: RoleRow| (row.role.weight - 1.0).abs() > f64::EPSILON;
+            if *only_new && role(session, name)?.is_some_and(is_set) {
+                return Err(exists_already("weight", name, "weights"));
+            }
+            (name, *weight, consent)
+        }
         Some(WeightVerb::Remove { role, consent, .. }) => (role, 1.0, consent),
     };
     if !weight.is_finite() || weight <= 0.0 {

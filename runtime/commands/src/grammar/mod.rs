@@ -31,6 +31,43 @@ const CONNECTION_FLAGS: [&str; 5] = [
     "--framework",
 ];
 
+/// Other flags that many commands share, with the number of words in each. They may precede the
+/// name.
+const COMMON_FLAGS: [(&str, usize); 8] = [
+    ("--json", 1),
+    ("--wide", 1),
+    ("--yes", 1),
+    ("-y", 1),
+    ("--dry-run", 1),
+    ("--no-wait", 1),
+    ("--output", 2),
+    ("-o", 2),
+];
+
+/// The spellings after which earlier releases read any word as a name or a search term.
+const SEARCHES: &[&str] = &[
+    "apps",
+    "app",
+    "jobs",
+    "job",
+    "tasks",
+    "task",
+    "volumes",
+    "volume",
+    "agents",
+    "nodes",
+    "node",
+    "slaves",
+    "frameworks",
+    "framework",
+    "roles",
+    "role",
+    "offers",
+    "events",
+    "audit",
+    "metrics",
+];
+
 /// What a command line stands for. No list of words includes the program's name.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Translation {
@@ -74,11 +111,13 @@ pub fn translate(words: &[OsString]) -> Translation {
         return Translation::only(vec!["--version".into()]);
     }
     if let Some(noun) = noun_at_start(first, second) {
-        return of_noun(noun, &words[1..]);
+        let mut translation = of_noun(noun, &words[1..]);
+        translation.as_name.take_if(|_| !SEARCHES.contains(&first));
+        return translation;
     }
-    // `tepui ls apps` lists the files of a task named `apps`.
+    // These two are commands, whose argument may be a task or an app that is named `apps`.
     if let Some(noun) = Noun::named(second)
-        && first != "ls"
+        && !["ls", "destroy"].contains(&first)
         && verb(first).is_some()
     {
         let swapped = [&words[..1], &words[2..]].concat();
@@ -128,6 +167,18 @@ fn connection_flag(words: &[OsString]) -> usize {
     }
 }
 
+/// How many of `words`, from the start, are connection flags or other common flags.
+fn common_flags(words: &[OsString]) -> usize {
+    let mut at = 0;
+    loop {
+        let common = COMMON_FLAGS.iter().find(|flag| flag.0 == text(words, at));
+        match common.map_or_else(|| connection_flag(&words[at..]), |flag| flag.1) {
+            0 => return at,
+            length => at = words.len().min(at + length),
+        }
+    }
+}
+
 fn connection_flags(mut words: &[OsString]) -> Vec<OsString> {
     let mut found = Vec::new();
     while !words.is_empty() && words[0] != "--" {
@@ -146,7 +197,10 @@ fn of_noun(noun: &'static Noun, words: &[OsString]) -> Translation {
         at += length;
     }
     let typed = text(words, at);
-    let Some(meaning) = meaning(noun, typed, text(words, at + 1)) else {
+    let after_verb = words.get(at + 1..).unwrap_or_default();
+    let (common, rest) = after_verb.split_at(common_flags(after_verb));
+    let next = text(rest, 0);
+    let Some(meaning) = meaning(noun, typed, next) else {
         return Translation {
             note: noun.note,
             ..Translation::only(literal)
@@ -155,10 +209,11 @@ fn of_noun(noun: &'static Noun, words: &[OsString]) -> Translation {
     let (meant, instead) = match meaning {
         Meaning::Runs(target) => {
             let mut meant = Vec::from_iter(target.split(' ').map(OsString::from));
-            let rest = &words[at + 1..];
             let end = rest.iter().position(|word| word == "--");
             let (own, trailing) = rest.split_at(end.unwrap_or(rest.len()));
-            meant.extend([own, &words[..at], trailing].concat());
+            // The target may end with a flag whose value is the name.
+            let (name, own) = own.split_at(usize::from(is_name(next)));
+            meant.extend([name, common, own, &words[..at], trailing].concat());
             let shown = Vec::from_iter(meant.iter().map(|word| word.to_string_lossy()));
             let shown = command(&Vec::from_iter(shown.iter().map(AsRef::<str>::as_ref)));
             (Ok(meant), format!("For the verb, run: {shown}"))
@@ -168,16 +223,14 @@ fn of_noun(noun: &'static Noun, words: &[OsString]) -> Translation {
             (Err(text), advice.to_owned())
         }
     };
-    let as_name = noun.takes_names.then(|| {
-        let probe = [noun.command, typed, "--json"].map(OsString::from);
-        let waits = words
-            .iter()
-            .any(|word| word.to_string_lossy().starts_with("--until"));
-        AsName {
-            words: literal,
-            probe: (!waits).then(|| [&probe[..], &connection_flags(words)].concat()),
-            note: format!("'{typed}' is read as a name to search for. {instead}"),
-        }
+    let probe = [noun.command, typed, "--json"].map(OsString::from);
+    let waits = words
+        .iter()
+        .any(|word| word.to_string_lossy().starts_with("--until"));
+    let as_name = Some(AsName {
+        words: literal,
+        probe: (!waits).then(|| [&probe[..], &connection_flags(words)].concat()),
+        note: format!("'{typed}' is read as a name to search for. {instead}"),
     });
     Translation {
         meant,
@@ -240,6 +293,8 @@ mod tests {
             ("job delete nightly", "destroy --job nightly"),
             ("get secrets", "secret list"),
             ("describe secret db", "secret list --only db"),
+            ("secret show -o json db", "secret list --only db -o json"),
+            ("job run -y nightly", "run --job nightly -y"),
             ("service ls", "apps"),
             ("node drain a", "drain a"),
             ("users add ci", "principal add ci"),
@@ -260,6 +315,8 @@ mod tests {
             "agent --master a",
             "service",
             "ls apps",
+            "destroy app --yes",
+            "destroy backup --job",
             "help agent",
             "notify add url",
             "context add a b",
@@ -275,6 +332,8 @@ mod tests {
         let found = translate(&words("task delete web.1 -y --context prod")).as_name;
         let probe = words("tasks delete --json --context prod");
         assert_eq!(found.unwrap().probe, Some(probe));
-        assert_eq!(translate(&words("delete task web.1")).as_name, None);
+        for new_form in ["delete task web.1", "container rm web.1", "service ls"] {
+            assert_eq!(translate(&words(new_form)).as_name, None);
+        }
     }
 }

@@ -11,8 +11,6 @@ pub struct Noun {
     pub command: &'static str,
     /// The meanings of `list`, `show`, `create` and `delete`.
     pub verbs: [Meaning; 4],
-    /// Whether `command` takes a name or search terms, which could equal a verb.
-    pub takes_names: bool,
     /// Further verbs, each with the command that it runs.
     pub others: &'static [(&'static str, &'static str)],
     /// A line for users who know the noun from another tool.
@@ -61,7 +59,6 @@ const PLAIN: Noun = Noun {
     names: &[],
     command: "",
     verbs: [READ_ONLY; 4],
-    takes_names: false,
     others: &[],
     note: None,
 };
@@ -77,7 +74,6 @@ pub const NOUNS: &[Noun] = &[
             Runs("run --only-new"),
             Runs("destroy --keep-data"),
         ],
-        takes_names: true,
         others: OF_APPS,
         ..PLAIN
     },
@@ -90,7 +86,6 @@ pub const NOUNS: &[Noun] = &[
             Runs("run --only-new"),
             Runs("destroy --keep-data"),
         ],
-        takes_names: true,
         others: OF_APPS,
         note: Some("`tepui tasks` lists the containers. This command covers apps and pods."),
     },
@@ -103,7 +98,6 @@ pub const NOUNS: &[Noun] = &[
             Runs("run --only-new"),
             Runs("destroy --group --keep-data"),
         ],
-        takes_names: true,
         others: &[("deploy", "run"), ("logs", "logs")],
         ..PLAIN
     },
@@ -116,7 +110,6 @@ pub const NOUNS: &[Noun] = &[
             Runs("run --only-new"),
             Runs("destroy --job"),
         ],
-        takes_names: true,
         others: &[
             ("run", "run --job"),
             ("logs", "logs"),
@@ -155,7 +148,6 @@ pub const NOUNS: &[Noun] = &[
             Elsewhere("To run a command once: `tepui run -- COMMAND`."),
             Runs("kill"),
         ],
-        takes_names: true,
         others: &[
             ("logs", "logs"),
             ("exec", "exec"),
@@ -173,7 +165,6 @@ pub const NOUNS: &[Noun] = &[
             Elsewhere("Add `volumes` to an app or a group, and deploy it with `tepui run FILE`."),
             Runs("volumes wipe"),
         ],
-        takes_names: true,
         ..PLAIN
     },
     Noun {
@@ -211,7 +202,7 @@ pub const NOUNS: &[Noun] = &[
         verbs: [
             Runs("balancer"),
             Runs("balancer --only"),
-            Runs("balancer add"),
+            Runs("balancer add --only-new"),
             Runs("balancer remove"),
         ],
         ..PLAIN
@@ -221,7 +212,7 @@ pub const NOUNS: &[Noun] = &[
         command: "network",
         verbs: [
             Runs("network"),
-            Runs("network"),
+            Elsewhere("A cluster has one network. `tepui network` shows it, with all hosts."),
             Elsewhere(
                 "A cluster has one network, with a name space for each group: `tepui network \
                  enable`.",
@@ -254,7 +245,6 @@ pub const NOUNS: &[Noun] = &[
                  `tepui drain AGENT --mark-gone`.",
             ),
         ],
-        takes_names: true,
         others: OF_AGENTS,
         ..PLAIN
     },
@@ -263,7 +253,7 @@ pub const NOUNS: &[Noun] = &[
         command: "masters",
         verbs: [
             Runs("masters list"),
-            Runs("masters list"),
+            Elsewhere("`tepui masters` shows all masters."),
             Runs("masters add"),
             Runs("masters remove"),
         ],
@@ -274,7 +264,7 @@ pub const NOUNS: &[Noun] = &[
         command: "maintenance",
         verbs: [
             Runs("maintenance"),
-            Runs("maintenance"),
+            Elsewhere("`tepui maintenance` shows all planned maintenance."),
             Runs("maintenance plan"),
             Runs("maintenance cancel"),
         ],
@@ -291,7 +281,6 @@ pub const NOUNS: &[Noun] = &[
                 "`tepui operations cancel OPERATION` stops an operation and undoes its work.",
             ),
         ],
-        takes_names: true,
         ..PLAIN
     },
     Noun {
@@ -303,7 +292,6 @@ pub const NOUNS: &[Noun] = &[
             Elsewhere("A framework exists once its scheduler has registered."),
             Elsewhere("`tepui teardown FRAMEWORK` removes a framework, and also kills its tasks."),
         ],
-        takes_names: true,
         ..PLAIN
     },
     Noun {
@@ -315,14 +303,12 @@ pub const NOUNS: &[Noun] = &[
             Elsewhere("Only the leader creates offers."),
             Runs("rescind"),
         ],
-        takes_names: true,
         ..PLAIN
     },
     Noun {
         names: &["roles", "role"],
         command: "roles",
         verbs: [Runs("roles"), Runs("roles"), ROLE, ROLE],
-        takes_names: true,
         ..PLAIN
     },
     Noun {
@@ -331,7 +317,7 @@ pub const NOUNS: &[Noun] = &[
         verbs: [
             Runs("quota"),
             Runs("roles"),
-            Runs("quota set"),
+            Runs("quota set --only-new"),
             Runs("quota remove"),
         ],
         ..PLAIN
@@ -342,7 +328,7 @@ pub const NOUNS: &[Noun] = &[
         verbs: [
             Runs("weights"),
             Runs("roles"),
-            Runs("weights set"),
+            Runs("weights set --only-new"),
             Runs("weights remove"),
         ],
         ..PLAIN
@@ -395,28 +381,24 @@ pub const NOUNS: &[Noun] = &[
         names: &["events", "event"],
         command: "events",
         verbs: [Runs("events"), Runs("events"), READ_ONLY, READ_ONLY],
-        takes_names: true,
         ..PLAIN
     },
     Noun {
         names: &["audit", "audits"],
         command: "audit",
         verbs: [Runs("audit"), Runs("audit"), READ_ONLY, READ_ONLY],
-        takes_names: true,
         ..PLAIN
     },
     Noun {
         names: &["metrics", "metric"],
         command: "metrics",
         verbs: [Runs("metrics"), Runs("metrics"), READ_ONLY, READ_ONLY],
-        takes_names: true,
         ..PLAIN
     },
     Noun {
         names: &["risks", "risk"],
         command: "risks",
         verbs: [Runs("risks"), Runs("risks"), READ_ONLY, READ_ONLY],
-        takes_names: true,
         ..PLAIN
     },
 ];

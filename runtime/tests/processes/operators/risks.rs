@@ -148,7 +148,8 @@ fn all_tools_know_the_only_load_balancer() {
 
     // The registration of a removed load balancer lasts a while longer.
     let first = cluster.hosts[0].ip.clone();
-    exits(&["balancer", "add", &first, "--yes"], 0);
+    exits(&["balancer", "create", &first, "--yes"], 0);
+    exits(&["balancer", "create", &first, "--yes"], 1);
     exits(&["check", "route_not_served"], 0);
     exits(&["balancer", "remove", &first, "--yes"], 0);
     exits(&["balancer", "add", "edge", "--yes"], 0);

@@ -67,6 +67,20 @@ fn create_replaces_nothing_and_delete_takes_no_volume_along() {
     assert!(says(&site, &["secrets", "show", "key"]).contains("key"));
     assert_eq!(run(&site, &["secrets", "show", "ke"]).0, 3);
     says(&site, &["secret", "rm", "key", "--yes"]);
+
+    for create in [
+        ["quota", "create", "a", "--limit=cpus=1", "--yes"],
+        ["weight", "create", "a", "2", "--yes"],
+    ] {
+        says(&site, &create);
+        assert!(run(&site, &create).2.contains("exists already"));
+    }
+
+    says(&site, &["run", &file(&site, &app("app"))]);
+    let both = file(&site, &json!([app("first"), app("app")]));
+    assert_eq!(run(&site, &["app", "create", &both]).0, 1);
+    says(&site, &["destroy", "app", "--yes"]);
+    assert_eq!(says(&site, &["apps", "-o", "name"]), "");
 }
 
 #[test]

@@ -83,6 +83,9 @@ struct Add {
     /// X-Forwarded-For headers are trusted.
     #[arg(long = "trusted_proxies", value_name = "SUBNET", value_delimiter = ',')]
     trusted_proxies: Vec<String>,
+    /// Refuse to replace the settings of an existing load balancer.
+    #[arg(long = "only_new")]
+    only_new: bool,
     #[command(flatten)]
     wait: HostWait,
     #[command(flatten)]
@@ -263,6 +266,11 @@ fn add(
         host.http_port, host.https_port
     );
     let previous = all.hosts.iter().find(|one| one.is_same_host(&host));
+    if flags.only_new && previous.is_some() {
+        return Err(failed(format!(
+            "a load balancer on {name} exists already. To change it, use `tepui balancer add`"
+        )));
+    }
     let mut preview = preview(
         format!("Run a load balancer on {name}?"),
         &[

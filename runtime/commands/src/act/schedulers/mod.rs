@@ -463,10 +463,8 @@ fn make(
             Err(_) => without_verdict(send(session, change, of, dry_run(force))?),
         }
     };
-    if *only_new && !planned.only_adds {
-        let name = session.shown(change.name());
-        let text = format!("{name} exists already. To update it, use `tepui run`");
-        return Err(Failure::new(code::FAILED, text));
+    if *only_new {
+        run::require_new(session, change, &planned)?;
     }
     match source {
         _ if !planned.preview.needs_file() => {}

@@ -107,6 +107,20 @@ fn run_file(session: &mut Session<'_, '_>, path: &Path, flags: &Flags) -> Result
     deployed
 }
 
+/// Fails if the change replaces a definition.
+pub(super) fn require_new(
+    session: &Session<'_, '_>,
+    change: &Change,
+    planned: &Planned,
+) -> Result<(), Failure> {
+    if planned.only_adds {
+        return Ok(());
+    }
+    let name = session.shown(change.name());
+    let text = format!("{name} exists already. To update it, use `tepui run`");
+    Err(Failure::new(code::FAILED, text))
+}
+
 /// Deploys the definitions in a file, stopping at the first that fails.
 fn deploy_file(
     session: &mut Session<'_, '_>,
@@ -128,6 +142,9 @@ fn deploy_file(
             let name = session.shown(later.name());
             Failure::new(failure.code, format!("{name}: {}", failure.message))
         })?;
+        if common.only_new {
+            require_new(session, later, &planned)?;
+        }
         if !common.consent.dry_run
             && planned
                 .preview
