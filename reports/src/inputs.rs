@@ -10,7 +10,7 @@ use toml::{Table, Value};
 
 /// Files and directories that no measured program is built from. A report that reads or runs one of
 /// them lists it in [`catalog::own_inputs`].
-const UNMEASURED: [&str; 21] = [
+const UNMEASURED: [&str; 22] = [
     ".ci",
     // This one is compared package by package.
     "Cargo.lock",
@@ -28,6 +28,7 @@ const UNMEASURED: [&str; 21] = [
     "reports/src/overview.rs",
     "reports/src/topics.rs",
     "runtime/deploy",
+    "runtime/docs",
     "runtime/fuzz",
     "runtime/libmesos/trials",
     "scenarios",
