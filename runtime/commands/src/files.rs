@@ -130,7 +130,8 @@ pub fn explained(failure: &Failure, task: &TaskRow, file: &str) -> Failure {
         }
         _ if file.is_empty() => format!("{id} has no files any more"),
         _ => format!(
-            "{id} has no file {}: `{}` lists its files",
+            "{id} has no file {} in its sandbox, which `{}` lists. Read other files with `tepui \
+             exec`",
             short(file),
             command(&["ls", &id])
         ),

@@ -65,7 +65,13 @@ pub struct Flags {
     no_timestamps: bool,
     /// The number of lines to show from the end of each task's log. `tepui cat` prints a whole
     /// file.
-    #[arg(short = 'n', long, value_name = "COUNT", default_value_t = 100)]
+    #[arg(
+        short = 'n',
+        long,
+        alias = "tail",
+        value_name = "COUNT",
+        default_value_t = 100
+    )]
     lines: usize,
     /// For an app, also include instances that stopped since this time.
     #[arg(long, value_name = "TIME", default_value = "10m")]

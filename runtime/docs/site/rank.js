@@ -17,8 +17,9 @@
   const USUAL_LENGTH = 700;
   /** @type {[RegExp, number][]} The weight of a page, by the first pattern that matches its path. */
   const PAGE_WEIGHTS = [
-    [/^(reports|core|runtime|contributing)/, 0.6],
-    [/^(reference|sim|mesos)/, 0.8],
+    [/^(reports|core|runtime|contributing)/, 0.5],
+    [/^sim/, 0.6],
+    [/^(reference|mesos)/, 0.8],
   ];
 
   /**

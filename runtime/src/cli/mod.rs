@@ -213,8 +213,11 @@ fn parse(line: &[OsString]) -> Result<Arguments, clap::Error> {
         report(grammar::unknown(&words, shown.map(clap::Command::get_name)));
         std::process::exit(code::USAGE.into());
     }
-    let matches = help::with_daily_commands(program).try_get_matches_from(line)?;
-    Arguments::from_arg_matches(&matches)
+    let mut program = help::with_daily_commands(program);
+    match program.try_get_matches_from_mut(line) {
+        Ok(matches) => Arguments::from_arg_matches(&matches),
+        Err(error) => Err(grammar::with_advice(error, &program, &line[1..])),
+    }
 }
 
 /// Parses `run` and the other commands for schedulers. Building the parsers of all commands would

@@ -66,7 +66,7 @@ fn find(to: &mut Connection<'_>, name: &str) -> Result<Deployment, Stop> {
         Ok([one]) => return Ok(one),
         Err(none) if none.is_empty() => (
             "No deployment is",
-            "`tepui apps` shows the state of each app.",
+            "`tepui apps` shows the state of each app. For a host, use `tepui reactivate`.",
         ),
         Err(_) => ("Several deployments are", "Specify one app."),
     };

@@ -6,7 +6,7 @@ use crate::find::short;
 /// Words that users know from Docker, Kubernetes, Slurm and Mesos, with what to do instead.
 pub const FOREIGN_COMMANDS: &[(&str, &str)] = &[
     (
-        "apply deploy up update upgrade edit set",
+        "apply deploy up update upgrade edit set patch replace annotate rename",
         "`tepui run FILE` deploys or updates what a file defines.",
     ),
     (
@@ -15,8 +15,8 @@ pub const FOREIGN_COMMANDS: &[(&str, &str)] = &[
          secret create NAME`.",
     ),
     (
-        "diff",
-        "`tepui run FILE --dry-run` shows what would change.",
+        "diff validate lint",
+        "`tepui run FILE --dry-run` checks a file, and shows what would change.",
     ),
     (
         "delete rm remove",
@@ -54,9 +54,21 @@ pub const FOREIGN_COMMANDS: &[(&str, &str)] = &[
         "ssh shell",
         "`tepui exec APP -- sh` opens a shell in a container.",
     ),
-    ("stats", "`tepui top` shows what tasks use."),
     (
-        "info cluster cluster-info health",
+        "stats",
+        "`tepui tasks TASK` and `tepui top` show what tasks use.",
+    ),
+    (
+        "system prune df",
+        "Agents delete unused images and old sandboxes themselves. `tepui agents` and `tepui \
+         volumes` show the use of disks.",
+    ),
+    (
+        "unpause",
+        "`tepui resume APP` continues a rolling update. Containers cannot be paused.",
+    ),
+    (
+        "info cluster cluster-info health ping sdiag",
         "`tepui status` shows the state of the cluster.",
     ),
     (
@@ -77,11 +89,17 @@ pub const FOREIGN_COMMANDS: &[(&str, &str)] = &[
         "`tepui run compose.yaml --build` builds the images of a Compose project.",
     ),
     (
-        "deployments deployment deploys",
-        "`tepui apps` lists the apps and the state of their deployments.",
+        "deployments deployment deploys statefulset statefulsets sts daemonset daemonsets ds rs",
+        "These are apps. `tepui apps` lists them, `tepui run FILE` creates or updates one, and \
+         `tepui destroy ID` deletes one.",
     ),
     (
-        "rollout history undo",
+        "history",
+        "`tepui apps ID` lists an app's versions, `tepui queue --all` past submissions, and \
+         `tepui events` what has happened.",
+    ),
+    (
+        "rollout undo",
         "`tepui apps ID` shows a rolling update and the versions. See also `tepui restart`, \
          `tepui rollback`, `tepui pause` and `tepui resume`.",
     ),
@@ -100,8 +118,8 @@ pub const FOREIGN_COMMANDS: &[(&str, &str)] = &[
     ),
     (
         "config",
-        "`tepui context` switches between clusters, and `tepui secret` stores configuration \
-         files.",
+        "`tepui context` switches between clusters, `tepui secret` stores configuration files, \
+         and `tepui run FILE --dry-run` checks a definition.",
     ),
     (
         "namespace namespaces ns",
@@ -131,8 +149,8 @@ pub const FOREIGN_COMMANDS: &[(&str, &str)] = &[
     ),
     (
         "wait",
-        "`tepui queue wait ID` waits for a submission, and `tepui tasks --until CONDITION` for \
-         tasks.",
+        "`tepui run FILE` waits for its apps, `tepui queue wait ID` for a submission, and `tepui \
+         tasks --until CONDITION` for tasks.",
     ),
     (
         "sbatch submit qsub",
@@ -149,8 +167,22 @@ pub const FOREIGN_COMMANDS: &[(&str, &str)] = &[
         "`tepui queue --all` includes the finished submissions.",
     ),
     (
-        "sshare sprio",
-        "`tepui queue --usage` shows what decides the order.",
+        "sshare sprio sreport usage fairshare accounting priority",
+        "`tepui queue --usage` shows what each user has used, which decides the order.",
+    ),
+    (
+        "sacctmgr account accounts qos limits",
+        "`tepui principal` manages users, and `tepui quota` limits roles. The queue has no \
+         accounts.",
+    ),
+    (
+        "requeue retry",
+        "`tepui queue retry ID` runs failed or cancelled members again.",
+    ),
+    (
+        "hold release suspend",
+        "The queue cannot hold work. Use `tepui queue cancel ID`, and later `tepui queue retry \
+         ID`. `tepui disable JOB` pauses a schedule.",
     ),
     (
         "scancel cancel qdel",
@@ -161,7 +193,7 @@ pub const FOREIGN_COMMANDS: &[(&str, &str)] = &[
         "`tepui queue show ID` shows a submission, and `tepui agents NAME` a host.",
     ),
     (
-        "sinfo partitions",
+        "sinfo partitions partition gpus",
         "`tepui agents` lists the hosts and their free resources.",
     ),
     (
@@ -186,7 +218,10 @@ pub fn unknown<'a>(words: &[&str], commands: impl Iterator<Item = &'a str>) -> S
         found.map(|(_, advice)| String::from(*advice))
     };
     // In `get ingress`, the noun says more than the verb.
-    let of_noun = super::verb(first).and_then(|_| advice_for(words.get(1)?));
+    let of_noun = super::verb(first).and_then(|_| match *words.get(1)? {
+        "deploy" => advice_for("deployment"),
+        noun => advice_for(noun),
+    });
     let advice = of_noun.or_else(|| advice_for(first));
     let advice = advice.unwrap_or_else(|| match nearest(first, commands) {
         Some(name) => format!("Did you mean `tepui {name}`?"),
@@ -216,4 +251,5 @@ fn only_close_commands_are_suggested() {
     assert!(advice("volums").ends_with("Did you mean `tepui volumes`?"));
     assert!(advice("revision").ends_with("lists all commands."));
     assert!(advice("get ingress").contains("`tepui domains`"));
+    assert!(advice("get deploy").contains("`tepui apps`"));
 }

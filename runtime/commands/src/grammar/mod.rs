@@ -4,9 +4,11 @@
 //! before the arguments are parsed, so both have the same flags, prompts and exit codes.
 
 mod foreign;
+mod misuse;
 mod nouns;
 
 pub use foreign::{FOREIGN_COMMANDS, unknown};
+pub use misuse::{MISUSES, with_advice};
 pub use nouns::{Meaning, NOUNS, Noun};
 
 use crate::text::command;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
-use tepui_commands::grammar::{self, FOREIGN_COMMANDS, Meaning, NOUNS};
+use tepui_commands::grammar::{self, FOREIGN_COMMANDS, MISUSES, Meaning, NOUNS};
 
 /// The flags of other programs that pages name without their program.
 const FOREIGN_FLAGS: &str = include_str!("foreign_flags.txt");
@@ -186,6 +186,7 @@ fn wrong_commands_and_flags_are_found() {
 fn the_grammar_and_its_advice_name_real_commands() {
     let program = built();
     let mut texts = Vec::from_iter(FOREIGN_COMMANDS.iter().map(|(_, text)| text.to_string()));
+    texts.extend(MISUSES.iter().map(|(_, _, text)| text.to_string()));
     for noun in NOUNS {
         let others = noun.others.iter().map(|(_, target)| Meaning::Runs(target));
         texts.extend(others.chain(noun.verbs).map(|meaning| match meaning {

@@ -146,3 +146,23 @@ fn every_flag_reads_resources_in_every_form() {
         );
     }
 }
+
+#[test]
+fn an_unexpected_argument_gets_advice() {
+    for (line, advice) in [
+        ("run -d nginx", "`tepui run FILE`"),
+        ("run --array 1-3 -- true", "`tepui queue submit`"),
+        ("queues create --gres=gpu:1 a.sh", "`--gpus`"),
+        ("create secret generic key", "standard input"),
+        ("status web", "`tepui why NAME`"),
+        ("drain --quickly a", "flags are --grace, "),
+        ("drain --wiat a", "'--wait'"),
+    ] {
+        let mut tepui = std::process::Command::new(env!("CARGO_BIN_EXE_tepui"));
+        let output = tepui.args(line.split(' ')).output().unwrap();
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(2), "{line}: {errors}");
+        assert!(errors.contains(advice), "{line}: {errors}");
+        assert!(!errors.contains("as a value"), "{line}: {errors}");
+    }
+}
