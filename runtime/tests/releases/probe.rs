@@ -28,6 +28,7 @@ use crate::facts::{self, Facts};
 use crate::nodes::{Nodes, POLL, PREFIXES, WAIT_TIMEOUT};
 use serde_json::{Deserializer, Value};
 use std::io;
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 use tepui_testkit::http::{Connection, JSON, Response};
 use tepui_testkit::support::pause_after;
@@ -175,8 +176,14 @@ fn attempt(nodes: &mut Nodes, probe: &Probe) -> Result<Facts, String> {
         "help" if line == "tepui --help" => {
             // `--all` is needed to list all commands. Releases up to 0.2.0 ignore it, and always
             // list them all.
-            let full = execute(nodes, "tepui --help --all");
-            add_help(nodes, "tepui", &full.text, &mut found);
+            // This starts the binary hundreds of times, and a test has only one binary.
+            static OF_ALL_COMMANDS: OnceLock<Facts> = OnceLock::new();
+            found.clone_from(OF_ALL_COMMANDS.get_or_init(|| {
+                let mut facts = Facts::new();
+                let full = execute(nodes, "tepui --help --all");
+                add_help(nodes, "tepui", &full.text, &mut facts);
+                facts
+            }));
         }
         "help" => add_help(nodes, line.trim_end_matches(" --help"), text, &mut found),
         _ => panic!("{mode} is not a mode: {}", probe.line),

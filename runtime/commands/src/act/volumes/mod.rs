@@ -88,7 +88,7 @@ enum Verb {
         steps: Steps,
     },
     /// Recover a kept or replaced volume and attach it to its app. A destroyed app is recreated.
-    #[command(name = "undelete", visible_alias = "take-back")]
+    #[command(visible_alias = "undelete")]
     TakeBack {
         /// A volume ID, or an app or a named volume to recover what it has lost most recently.
         #[arg(value_name = "VOLUME|APP|ID")]
