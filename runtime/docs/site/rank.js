@@ -15,11 +15,13 @@
   const SATURATION = 1.5;
   /** A body of this many characters counts neither as long nor as short. */
   const USUAL_LENGTH = 700;
+  /** The fewest letters in each half of a compound word. */
+  const PART_MIN = 4;
   /** @type {[RegExp, number][]} The weight of a page, by the first pattern that matches its path. */
   const PAGE_WEIGHTS = [
     [/^(reports|core|runtime|contributing)/, 0.5],
-    [/^sim/, 0.6],
-    [/^(reference|mesos)/, 0.8],
+    [/^(sim|mesos|cluster\/standalone)/, 0.6],
+    [/^reference/, 0.8],
   ];
 
   /**
@@ -44,6 +46,29 @@
   }
 
   /**
+   * The tokens of a query. A word that no page has is split, as in `runAsNonRoot` or `fairshare`.
+   * @param {Index} index
+   * @param {string} query
+   */
+  function tokensOf(index, query) {
+    const stems = (/** @type {string} */ text) => index.pipeline.run(page.elasticlunr.tokenizer(text));
+    const isKnown = (/** @type {string} */ text) => {
+      const tokens = stems(text);
+      return tokens.length > 0 && tokens.every((token) => frequencies(index, [token]).size > 0);
+    };
+    const words = query.split(/\s+/).map((word) => {
+      if (isKnown(word)) return word;
+      const parts = word.replace(/([a-z])([A-Z])/g, '$1 $2').replace(/[_./=]/g, ' ');
+      if (parts !== word) return parts;
+      for (let at = PART_MIN; at <= word.length - PART_MIN; at += 1) {
+        if (isKnown(word.slice(0, at)) && isKnown(word.slice(at))) return `${word.slice(0, at)} ${word.slice(at)}`;
+      }
+      return word;
+    });
+    return new Set(stems(words.join(' ')));
+  }
+
+  /**
    * @this {Index}
    * @param {string} query
    */
@@ -52,7 +77,7 @@
     const count = Object.keys(sections).length;
     /** @type {Map<string, number>} */
     const scores = new Map();
-    for (const token of new Set(this.pipeline.run(page.elasticlunr.tokenizer(query)))) {
+    for (const token of tokensOf(this, query)) {
       let found = frequencies(this, [token]);
       if (found.size === 0) {
         // The reader may still be typing this word.

@@ -406,7 +406,7 @@ pub(crate) fn found(to: &Connection<'_>, reply: &super::Reply) -> Result<Option<
 }
 
 pub(crate) fn job(to: &mut Connection<'_>, name: &str) -> Result<JobDetail, Stop> {
-    let next = "See the list of jobs, or the queue for batch work.".to_string();
+    let next = "See the list of jobs, or `tepui queue` for batch work.".to_string();
     let unknown = || Refusal::NotFound(format!("There is no job {name}."), next).into();
     find(to, name)?.ok_or_else(unknown)
 }

@@ -60,8 +60,8 @@ pub const FOREIGN_COMMANDS: &[(&str, &str)] = &[
     ),
     (
         "system prune df",
-        "Agents delete unused images and old sandboxes themselves. `tepui agents` and `tepui \
-         volumes` show the use of disks.",
+        "Agents delete unused images and old sandboxes themselves. `tepui volumes` shows the size \
+         of volumes, and `tepui status` warns of a full disk.",
     ),
     (
         "unpause",
@@ -82,15 +82,15 @@ pub const FOREIGN_COMMANDS: &[(&str, &str)] = &[
     (
         "image images pull push rmi registry",
         "Agents pull the `image` of an app themselves, and `tepui apps ID` shows it. Tepui \
-         stores no images.",
+         has no registry.",
     ),
     (
         "build",
         "`tepui run compose.yaml --build` builds the images of a Compose project.",
     ),
     (
-        "deployments deployment deploys statefulset statefulsets sts daemonset daemonsets ds rs",
-        "These are apps. `tepui apps` lists them, `tepui run FILE` creates or updates one, and \
+        "deploys statefulset statefulsets sts daemonset daemonsets ds rs",
+        "These are apps. `tepui apps ID` shows one, `tepui run FILE` creates or updates one, and \
          `tepui destroy ID` deletes one.",
     ),
     (
@@ -119,7 +119,7 @@ pub const FOREIGN_COMMANDS: &[(&str, &str)] = &[
     (
         "config",
         "`tepui context` switches between clusters, `tepui secret` stores configuration files, \
-         and `tepui run FILE --dry-run` checks a definition.",
+         and `tepui run FILE --dry-run` checks a definition. A host's settings are in its node.toml.",
     ),
     (
         "namespace namespaces ns",
@@ -163,17 +163,22 @@ pub const FOREIGN_COMMANDS: &[(&str, &str)] = &[
     ),
     ("squeue qstat", "`tepui queue` lists the submissions."),
     (
-        "sacct",
+        "sacct acct",
         "`tepui queue --all` includes the finished submissions.",
     ),
     (
-        "sshare sprio sreport usage fairshare accounting priority",
+        "sshare share sprio sreport usage fairshare accounting priority",
         "`tepui queue --usage` shows what each user has used, which decides the order.",
     ),
     (
         "sacctmgr account accounts qos limits",
         "`tepui principal` manages users, and `tepui quota` limits roles. The queue has no \
          accounts.",
+    ),
+    (
+        "reservation reservations reserve",
+        "There are no advance reservations. See `tepui maintenance` for downtime, and `tepui \
+         quota` for guarantees.",
     ),
     (
         "requeue retry",
@@ -219,7 +224,7 @@ pub fn unknown<'a>(words: &[&str], commands: impl Iterator<Item = &'a str>) -> S
     };
     // In `get ingress`, the noun says more than the verb.
     let of_noun = super::verb(first).and_then(|_| match *words.get(1)? {
-        "deploy" => advice_for("deployment"),
+        "deploy" => advice_for("deploys"),
         noun => advice_for(noun),
     });
     let advice = of_noun.or_else(|| advice_for(first));
@@ -227,15 +232,25 @@ pub fn unknown<'a>(words: &[&str], commands: impl Iterator<Item = &'a str>) -> S
         Some(name) => format!("Did you mean `tepui {name}`?"),
         None => String::from("`tepui help --all` lists all commands."),
     });
-    format!("there is no command '{}'. {advice}", short(first))
+    let typed = match super::verb(first) {
+        Some(_) => words.join(" "),
+        None => first.to_owned(),
+    };
+    format!("there is no command '{}'. {advice}", short(&typed))
 }
 
-/// The command that differs from `word` by a slip of the fingers. A looser match would suggest
-/// unrelated commands, some of which are destructive.
+/// The command that begins with `word`, or differs from it by a slip of the fingers. A looser match
+/// would suggest unrelated commands, some of which are destructive.
 fn nearest<'a>(word: &str, commands: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let most = if word.len() < 8 { 1 } else { 2 };
     let mut names = Vec::from_iter(commands);
     names.extend(NOUNS.iter().flat_map(|noun| noun.names));
+    let begun = names.iter().filter(|name| name.starts_with(word));
+    if let Some(name) = begun.min_by_key(|name| name.len())
+        && word.len() > 3
+    {
+        return Some(name);
+    }
     let distance = |name: &&str| strsim::osa_distance(word, name);
     let nearest = names.into_iter().min_by_key(distance)?;
     (distance(&nearest) <= most).then_some(nearest)
@@ -251,5 +266,6 @@ fn only_close_commands_are_suggested() {
     assert!(advice("volums").ends_with("Did you mean `tepui volumes`?"));
     assert!(advice("revision").ends_with("lists all commands."));
     assert!(advice("get ingress").contains("`tepui domains`"));
-    assert!(advice("get deploy").contains("`tepui apps`"));
+    assert!(advice("get deploy").contains("`tepui apps ID`"));
+    assert!(advice("stat").ends_with("Did you mean `tepui status`?"));
 }

@@ -52,8 +52,13 @@ pub const MISUSES: &[(&[&str], &str, &str)] = &[
     ),
     (
         &["queue submit"],
-        "--gres -G --gpus-per-node -N --nodes -n --ntasks -t -a -J --job-name",
-        "The flags are `--gpus`, `--hosts`, `--cpus`, `--time`, `--array` and `--name`.",
+        "--gres -G --gpus-per-node",
+        "Request GPUs with `--gpus`, and their type with `--constraint`.",
+    ),
+    (
+        &["queue submit"],
+        "-N --nodes -n --ntasks -t -a -J --job-name",
+        "The flags are `--hosts`, `--cpus`, `--time`, `--array` and `--name`.",
     ),
     (
         &["queue submit"],
@@ -101,11 +106,7 @@ pub const MISUSES: &[(&[&str], &str, &str)] = &[
         "The list covers all groups. For one, name it, as in `tepui apps /shop`. `tepui tasks` \
          lists the containers, including finished ones.",
     ),
-    (
-        &["apps"],
-        "-l --label --selector",
-        "`tepui tasks --label KEY=VALUE` finds containers by label.",
-    ),
+    (&["apps", "tasks"], "--selector", "Use `--label KEY=VALUE`."),
     (
         &["events"],
         "--sort --sort-by",
@@ -119,7 +120,7 @@ pub const MISUSES: &[(&[&str], &str, &str)] = &[
     (
         &["drain", "deactivate"],
         "--ignore-daemonsets --delete-emptydir-data --force --reason",
-        "Omit this flag. `tepui drain AGENT` stops all tasks there, and stores no reason.",
+        "Omit this flag. `tepui drain AGENT --start-first` moves apps before it stops all tasks.",
     ),
     (
         &["secret set"],
@@ -138,12 +139,12 @@ pub const MISUSES: &[(&[&str], &str, &str)] = &[
     ),
 ];
 
-/// Adds advice to the error if it is about an unexpected argument. `words` are the arguments of
+/// Adds advice to the error if it is about an unexpected or missing argument. `words` are the arguments of
 /// `program`.
 #[must_use]
 pub fn with_advice(mut error: Error, program: &Command, words: &[OsString]) -> Error {
     let context = match error.kind() {
-        ErrorKind::UnknownArgument => ContextKind::InvalidArg,
+        ErrorKind::UnknownArgument | ErrorKind::MissingRequiredArgument => ContextKind::InvalidArg,
         ErrorKind::InvalidSubcommand => ContextKind::InvalidSubcommand,
         _ => return error,
     };
@@ -165,12 +166,15 @@ pub fn with_advice(mut error: Error, program: &Command, words: &[OsString]) -> E
     let is_slip = similar.is_some_and(|similar| {
         similar.starts_with(&argument) || strsim::osa_distance(&similar, &argument) <= 2
     });
+    let is_unknown_flag = error.kind() == ErrorKind::UnknownArgument && argument.starts_with('-');
     let advice = match known_misuse(&path.join(" "), &argument) {
         Some(advice) => advice.to_owned(),
-        None if is_slip || !argument.starts_with('-') => return error,
+        None if is_slip || !is_unknown_flag => return error,
         None => flags_of(command),
     };
+    // The usage would show the misleading suggestion too.
     error.remove(ContextKind::SuggestedArg);
+    error.remove(ContextKind::Usage);
     let tips = ContextValue::StyledStrs(vec![advice.into()]);
     error.insert(ContextKind::Suggested, tips);
     error

@@ -90,6 +90,17 @@ pub const NOUNS: &[Noun] = &[
         note: Some("`tepui tasks` lists the containers. This command covers apps and pods."),
     },
     Noun {
+        names: &["deployments", "deployment"],
+        command: "apps",
+        verbs: [
+            Runs("apps"),
+            Runs("apps"),
+            Elsewhere("`tepui run FILE` creates or updates an app."),
+            Elsewhere("`tepui rollback APP` undoes an update. `tepui destroy APP` deletes an app."),
+        ],
+        ..PLAIN
+    },
+    Noun {
         names: &["groups", "group", "projects", "project", "stacks", "stack"],
         command: "apps",
         verbs: [

@@ -72,8 +72,8 @@ pub struct Apps {
     #[arg(long, value_parser = ["running", "deploying", "waiting", "delayed", "degraded",
                                 "suspended", "completed"])]
     state: Option<String>,
-    /// Only list apps with these labels, such as team==shop.
-    #[arg(long, value_name = "SELECTOR")]
+    /// Only list apps with these labels, such as team=shop or 'tier in (web,api)'.
+    #[arg(short, long, value_name = "SELECTOR")]
     label: Option<String>,
     /// Print one JSON object per line.
     #[arg(long)]
@@ -118,6 +118,16 @@ pub fn apps(session: &mut Session<'_, '_>, flags: &Apps) -> Result<(), Failure> 
         .list(session, flags.json, &["id", "app/id"], print)
 }
 
+/// Marathon's selectors have only `==`, but `tepui tasks --label` and other tools have `=`.
+fn selector(text: &str) -> String {
+    let is_plain = !["==", "!=", "\\"].iter().any(|mark| text.contains(mark));
+    if is_plain {
+        text.replace('=', "==")
+    } else {
+        text.to_owned()
+    }
+}
+
 fn print_apps(session: &mut Session<'_, '_>, flags: &Apps, json: bool) -> Result<(), Failure> {
     let given = |flag: &Option<String>| encoded(flag.as_deref().unwrap_or_default());
     let asked = Selection {
@@ -126,7 +136,7 @@ fn print_apps(session: &mut Session<'_, '_>, flags: &Apps, json: bool) -> Result
         filter: format!(
             "status={}&label={}",
             given(&flags.state),
-            given(&flags.label)
+            given(&flags.label.as_deref().map(selector))
         ),
         json,
         of: &flags.of,

@@ -19,7 +19,11 @@ fn start() -> (Cluster, impl Sized) {
 #[test]
 fn a_verb_stays_a_name_where_something_has_it() {
     let (site, _service) = start();
-    says(&site, &["app", "create", &file(&site, &app("web"))]);
+    let mut web = app("web");
+    web["labels"] = json!({ "team": "shop" });
+    says(&site, &["app", "create", &file(&site, &web)]);
+    let labelled = ["get", "deployments", "-l", "team=shop", "-o", "name"];
+    assert_eq!(says(&site, &labelled), "/web\n");
     assert_eq!(says(&site, &["apps", "list", "-o", "name"]), "/web\n");
     assert!(says(&site, &["app", "show", "/web"]).starts_with("/web  running"));
 
@@ -154,6 +158,7 @@ fn an_unexpected_argument_gets_advice() {
         ("run --array 1-3 -- true", "`tepui queue submit`"),
         ("queues create --gres=gpu:1 a.sh", "`--gpus`"),
         ("create secret generic key", "standard input"),
+        ("scale web=2", "`tepui scale /web 3`"),
         ("status web", "`tepui why NAME`"),
         ("drain --quickly a", "flags are --grace, "),
         ("drain --wiat a", "'--wait'"),
