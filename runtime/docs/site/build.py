@@ -165,6 +165,9 @@ def main() -> None:
         (root / "theme/fonts/fonts.css").write_text("")
         subprocess.run([mdbook(), "build", root], check=True, env={**os.environ, "MDBOOK_LOG": "warn"})
         site = root / "book"
+        # mdBook drops that file, but the pages still load it.
+        (site / "fonts").mkdir(exist_ok=True)
+        (site / "fonts/fonts.css").touch()
         for page in site.rglob("*.html"):
             move_scripts_to_files(site, page)
         if problems := broken_links(site):

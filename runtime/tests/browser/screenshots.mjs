@@ -15,7 +15,7 @@ async function searchManual(page) {
 }
 
 await run(async (browser) => {
-  const page = await open(browser, { ignoreHTTPSErrors: true, viewport: { width: 1200, height: 800 } });
+  const page = await open(browser, { ignoreHTTPSErrors: true, viewport: { width: 1280, height: 850 } });
   await page.goto(cluster.link);
   await page.locator(".user b").waitFor();
   for (const [name, path] of Object.entries(PICTURES)) {
