@@ -23,7 +23,7 @@ fn freeze() {
     assert!(is_root, "run as root, so that containers are isolated");
     let release = releases().join(&commit);
     assert!(!release.exists(), "{commit} is frozen already");
-    if !apart(module_path!(), "freeze", "set -- \"$@\" --ignored") {
+    if !apart(module_path!(), "freeze", "") {
         return;
     }
 
@@ -154,12 +154,15 @@ fn with_another_boot(binary: &Path, directory: &Path) -> PathBuf {
 /// has a snapshot. A snapshot taken in normal operation would come with thousands of log entries,
 /// which do not compress.
 fn grow_from_snapshot(nodes: &mut Nodes, binary: &Path) {
+    // A scheduler that keeps its leadership would leave the search for volumes to every test.
+    nodes.stop(&SCHEDULERS);
     frozen::rescue(nodes, "saved-early.tepui");
     nodes.start(&MASTERS[..1], binary);
     nodes.masters = &MASTERS;
     nodes.start(&MASTERS[1..], binary);
     let add = "status 0 tepui masters add 2=@master-2@ 3=@master-3@";
     probe::run(nodes, &probe::parse(add));
+    nodes.start(&SCHEDULERS, binary);
     for name in MASTERS {
         assert!(nodes.directory().join(name).join("log/snapshot").exists());
     }
