@@ -3,8 +3,8 @@
 //!
 //! Each directory that is named after a commit is a frozen release. Its files are never changed. To
 //! freeze a release, first add its new routes, hidden flags and stored data to the lists in
-//! `probes/`. Then run this as root, on a host with Pebble and HAProxy, and with the release's
-//! binary in a place that all users can read:
+//! `probes/`. Then run this as root, on a host with Pebble, HAProxy and restic, and with the
+//! release's binary in a place that all users can read:
 //!
 //! ```sh
 //! TEPUI_FREEZE=/usr/local/bin/tepui TEPUI_FREEZE_COMMIT=f8ef5294 \

@@ -8,11 +8,12 @@
 use crate::nodes::{HOSTS, MASTERS, Nodes};
 use crate::{archive, current, freeze, frozen, probe, releases};
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use tepui_testkit::identity::Identity;
 use tepui_testkit::support::Running;
-use tepui_testkit::support::needs::apart;
+use tepui_testkit::support::needs::{apart, available};
 
 /// The work directories of the hosts, the operator's credentials, a team's token and a backup.
 const STATE: &str = "secure.tar.gz";
@@ -26,6 +27,12 @@ pub const CHANGES: &str = "secure-changes";
 
 /// The file with the token for HTTP requests. Releases have it from 0.3.0 on.
 const ADMIN_TOKEN: &str = "admin.token";
+
+/// The directory with restic's repositories. Releases have it from 0.4.0 on.
+const PLACE: &str = "place";
+
+/// A link to [`PLACE`], because the cluster stores an absolute path. Each test has its own `/run`.
+const PLACE_LINK: &str = "/run/place";
 
 /// The addresses of the components that probes send HTTP requests to.
 const ADDRESSES: [(&str, &str); 4] = [
@@ -70,6 +77,8 @@ fn empty(client: &Path) -> Nodes {
     for (name, address) in ADDRESSES {
         nodes.variables.insert(name.into(), address.into());
     }
+    let _ = fs::remove_file(PLACE_LINK);
+    symlink(nodes.directory().join(PLACE), PLACE_LINK).unwrap();
     nodes
 }
 
@@ -138,7 +147,10 @@ pub fn create(client: &Path, host: &Path) -> Nodes {
     let _pebble = start_pebble(&directory);
     fs::write(directory.join("former-password"), "former-value").unwrap();
     fs::write(directory.join("password"), "current-value").unwrap();
-    fs::copy(releases().join("probes/db.yaml"), directory.join("db.yaml")).unwrap();
+    for file in ["db.yaml", "sealed.yaml", "compose.yaml"] {
+        fs::copy(releases().join("probes").join(file), directory.join(file)).unwrap();
+    }
+    fs::create_dir(directory.join(PLACE)).unwrap();
     run(&mut nodes, INIT);
     nodes.start(&HOSTS[..1], host);
     probe::run(&mut nodes, &freeze::list("secure-write"));
@@ -171,6 +183,9 @@ fn a_secure_cluster_opens_whole_also_from_its_backup() {
     for release in frozen::since_0_2_0() {
         for is_rescued in [false, true] {
             let mut nodes = unpack(&release, current());
+            if nodes.directory().join(PLACE).exists() && !available(&["restic"]) {
+                break;
+            }
             if is_rescued {
                 fs::remove_dir_all(nodes.directory().join("host-1/master")).unwrap();
                 run(&mut nodes, RESCUE);
