@@ -8,6 +8,7 @@ use crate::model::FrameworkInfo;
 use crate::resources::Role;
 use crate::time::{Time, Wall};
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::string::String;
 use alloc::sync::Arc;
 use serde::{Deserialize, Serialize};
 
@@ -21,6 +22,9 @@ pub struct Framework {
     /// Whether a scheduler has subscribed to this leader; false if only agents reported the
     /// framework.
     pub has_subscribed: bool,
+    /// The user that the scheduler named in its subscription, if the framework has kept another.
+    /// The scheduler is not told of that, so it names this user in its updates too.
+    pub ignored_user: Option<String>,
     /// The principal and permissions of the last scheduler that subscribed; `None` if it did not
     /// have to authenticate.
     pub subscriber: Option<Arc<Subscriber>>,

@@ -150,6 +150,7 @@ impl Frameworks {
             info,
             peer: None,
             has_subscribed: false,
+            ignored_user: None,
             subscriber: None,
             away_since: Time::ZERO,
             ends_at: None,
@@ -221,6 +222,12 @@ impl Frameworks {
         framework.subscribed_at = at;
         framework.disconnected_at = None;
         framework.suppressed = suppressed.iter().cloned().collect();
+    }
+
+    /// Records the user that a scheduler names in its subscription.
+    pub fn note_user(&mut self, index: FrameworkIndex, user: &str) {
+        let framework = &mut self.arena[index];
+        framework.ignored_user = (framework.info.user != user).then(|| user.into());
     }
 
     pub fn disconnect(&mut self, index: FrameworkIndex, at: Wall) {

@@ -81,8 +81,9 @@ impl Leading {
         if !is_unverified && self.frameworks.owner(id).is_none() {
             validation::same_principal(&known.info, info).map_err(Reject::Refused)?;
         }
-        let info = with_fixed_fields(if is_unverified { info } else { &known.info }, info);
-        self.fail_over(index, peer, &info, suppressed, out);
+        let fixed = with_fixed_fields(if is_unverified { info } else { &known.info }, info);
+        self.fail_over(index, peer, &fixed, suppressed, out);
+        self.frameworks.note_user(index, &info.user);
         Ok(())
     }
 
@@ -110,10 +111,11 @@ impl Leading {
     ) -> Result<(), Reject> {
         let known = &self.frameworks[index];
         validation::same_principal(&known.info, info).map_err(Reject::Refused)?;
-        let info = with_fixed_fields(&known.info, info);
+        let fixed = with_fixed_fields(&known.info, info);
         out.probe(Probe::SubscribedAgain);
         self.say_subscribed(index, out);
-        self.change_framework(index, &info, suppressed, out);
+        self.change_framework(index, &fixed, suppressed, out);
+        self.frameworks.note_user(index, &info.user);
         Ok(())
     }
 
@@ -220,6 +222,11 @@ impl Leading {
         let because = |what: &'static str| {
             move |why: String| Reject::Invalid(alloc::format!("{what} is not valid: {why}"))
         };
+        let mut info = info.clone();
+        if known.ignored_user.as_ref() == Some(&info.user) {
+            Arc::make_mut(&mut info).user.clone_from(&known.info.user);
+        }
+        let info = &info;
         validation::framework(info).map_err(because("Supplied FrameworkInfo"))?;
         validation::same_framework(&known.info, info).map_err(because("FrameworkInfo update"))?;
         validation::suppressed(info, suppressed).map_err(because("'UpdateFramework' call"))?;

@@ -82,12 +82,23 @@ fn who_subscribes_again_keeps_what_never_changes() {
     info.user = "root".to_string();
     info.checkpoint = false;
     info.name = "new".to_string();
-    assert_eq!(harness.ask(3, subscribe(info, &[])), Ok(()));
-    let info = harness.framework(&id).unwrap().info;
+    assert_eq!(harness.ask(3, subscribe(info.clone(), &[])), Ok(()));
+    let kept = harness.framework(&id).unwrap().info;
     assert_eq!(
-        (&*info.user, info.checkpoint, &*info.name),
+        (&*kept.user, kept.checkpoint, &*kept.name),
         ("nobody", true, "new")
     );
+
+    // The scheduler does not know that its user was ignored.
+    info.checkpoint = true;
+    info.name = "newer".to_string();
+    let update = Call::UpdateFramework {
+        framework: Arc::new(info),
+        suppressed_roles: [].into(),
+    };
+    assert_eq!(harness.ask(3, update), Ok(()));
+    let kept = harness.framework(&id).unwrap().info;
+    assert_eq!((&*kept.user, &*kept.name), ("nobody", "newer"));
 }
 
 #[test]

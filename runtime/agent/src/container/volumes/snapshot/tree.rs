@@ -147,6 +147,7 @@ impl Tree {
     /// restic follows a symlink only on the way to a path that it is given. So it is given each
     /// entry of the volumes.
     fn of_symlinks(root: PathBuf, volumes: &[VolumeLocation]) -> io::Result<Tree> {
+        root.parent().map_or(Ok(()), create_private)?;
         let busy = || io::Error::other("another backup of this volume is still running");
         let mut tree = Tree {
             claim: Some(Claim::take(&root).ok_or_else(busy)?),
@@ -170,4 +171,11 @@ impl Tree {
         }
         Ok(tree)
     }
+}
+
+#[test]
+fn an_agent_without_root_can_make_its_first_tree() {
+    let scratch = tempfile::tempdir().unwrap();
+    let tree = Tree::of_symlinks(scratch.path().join("volumes/db"), &[]).unwrap();
+    assert!(tree.root.is_dir());
 }
