@@ -243,6 +243,12 @@ pub fn copy(
 }
 
 pub fn cp(session: &mut Session<'_, '_>, flags: &Copy) -> Result<(), Failure> {
+    let names_task = |local: &PathBuf| local.to_string_lossy().contains(':');
+    if !flags.place.contains(':') && flags.local.as_ref().is_some_and(names_task) {
+        let text = "`tepui cp` copies only from a task. To copy into one, use `tepui exec TASK \
+                    -- sh -c 'cat >FILE' <FILE`";
+        return Err(Failure::usage(text));
+    }
     let name = flags.place.rsplit(['/', ':']).next().unwrap_or_default();
     let local = flags.local.clone().unwrap_or_else(|| PathBuf::from(name));
     let local = if local.is_dir() {

@@ -3,11 +3,17 @@
 use super::NOUNS;
 use crate::find::short;
 
-/// Words that users know from Docker, Kubernetes, Slurm and Mesos, with what to do instead.
+/// Words that users know from Docker, Kubernetes, Slurm and Mesos, with what to do instead. A
+/// slash joins a command and its subcommand.
 pub const FOREIGN_COMMANDS: &[(&str, &str)] = &[
     (
-        "apply deploy up update upgrade edit set patch replace annotate rename",
+        "apply deploy up upgrade set patch replace annotate rename",
         "`tepui run FILE` deploys or updates what a file defines.",
+    ),
+    (
+        "update edit modify",
+        "To change an app or a job, edit its file and use `tepui run FILE`. A submission to the \
+         queue cannot be changed: cancel it, and submit it again.",
     ),
     (
         "create add",
@@ -24,13 +30,15 @@ pub const FOREIGN_COMMANDS: &[(&str, &str)] = &[
          delete NAME`.",
     ),
     (
-        "down",
-        "`tepui destroy --group PROJECT` takes a Compose project down.",
+        "down compose/down",
+        "`tepui destroy --group PROJECT` takes a Compose project down, and keeps its volumes. \
+         `tepui volumes wipe ID` deletes one.",
     ),
     (
         "compose",
-        "`tepui run compose.yaml` deploys a project. `tepui apps PROJECT` and `tepui logs \
-         PROJECT` show it, and `tepui destroy --group PROJECT` takes it down.",
+        "`tepui run compose.yaml` deploys a project, and `--print` only checks it. `tepui apps \
+         PROJECT`, `tepui logs PROJECT` and `tepui exec PROJECT/SERVICE -- sh` look into it. \
+         `tepui destroy --group PROJECT` takes it down.",
     ),
     (
         "list get show describe inspect",
@@ -99,7 +107,15 @@ pub const FOREIGN_COMMANDS: &[(&str, &str)] = &[
          `tepui events` what has happened.",
     ),
     (
-        "rollout undo",
+        "undo rollout/undo",
+        "`tepui rollback APP` returns to the previous version.",
+    ),
+    (
+        "rollout/restart",
+        "`tepui restart APP` replaces all instances, in a rolling update.",
+    ),
+    (
+        "rollout",
         "`tepui apps ID` shows a rolling update and the versions. See also `tepui restart`, \
          `tepui rollback`, `tepui pause` and `tepui resume`.",
     ),
@@ -119,7 +135,8 @@ pub const FOREIGN_COMMANDS: &[(&str, &str)] = &[
     (
         "config",
         "`tepui context` switches between clusters, `tepui secret` stores configuration files, \
-         and `tepui run FILE --dry-run` checks a definition. A host's settings are in its node.toml.",
+         and `tepui run FILE --dry-run` checks a definition. A host's settings are in its \
+         node.toml.",
     ),
     (
         "namespace namespaces ns",
@@ -136,8 +153,8 @@ pub const FOREIGN_COMMANDS: &[(&str, &str)] = &[
     ),
     (
         "label",
-        "Set `attributes` in the node.toml of a host. `tepui agents --attribute NAME=VALUE` \
-         finds hosts by them.",
+        "Set an app's `labels` in its file, and a host's `attributes` in its node.toml. `tepui \
+         apps --label KEY=VALUE` and `tepui agents --attribute NAME=VALUE` find them.",
     ),
     (
         "auth can-i",
@@ -227,7 +244,8 @@ pub fn unknown<'a>(words: &[&str], commands: impl Iterator<Item = &'a str>) -> S
         "deploy" => advice_for("deploys"),
         noun => advice_for(noun),
     });
-    let advice = of_noun.or_else(|| advice_for(first));
+    let advice = advice_for(&words.join("/")).or(of_noun);
+    let advice = advice.or_else(|| advice_for(first));
     let advice = advice.unwrap_or_else(|| match nearest(first, commands) {
         Some(name) => format!("Did you mean `tepui {name}`?"),
         None => String::from("`tepui help --all` lists all commands."),
@@ -267,5 +285,6 @@ fn only_close_commands_are_suggested() {
     assert!(advice("revision").ends_with("lists all commands."));
     assert!(advice("get ingress").contains("`tepui domains`"));
     assert!(advice("get deploy").contains("`tepui apps ID`"));
+    assert!(advice("rollout undo").contains("`tepui rollback APP`"));
     assert!(advice("stat").ends_with("Did you mean `tepui status`?"));
 }

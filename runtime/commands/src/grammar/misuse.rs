@@ -35,8 +35,30 @@ pub const MISUSES: &[(&[&str], &str, &str)] = &[
     ),
     (
         &["run"],
-        "-f --file --filename",
+        "-f --file --filename --compose-file",
         "Name the file without a flag: `tepui run FILE`.",
+    ),
+    (
+        &["run"],
+        "-c",
+        "Name a Compose file without a flag, as in `tepui run compose.yaml --project shop`. For a \
+         command's CPUs, use `--cpus`.",
+    ),
+    (
+        &["run"],
+        "--schedule",
+        "Write a job with a `schedule` into a file, and use `tepui run FILE`.",
+    ),
+    (
+        &["run", "queue submit"],
+        "--pty",
+        "For a shell, use `tepui queue submit --time 1h -- sleep infinity`, and then `tepui exec \
+         q12 -- bash` with its number.",
+    ),
+    (
+        &["queue submit"],
+        "--wrap",
+        "Put the command after two dashes: `tepui queue submit -- sleep 5`.",
     ),
     (
         &["run"],
@@ -58,7 +80,7 @@ pub const MISUSES: &[(&[&str], &str, &str)] = &[
     (
         &["queue submit"],
         "-N --nodes -n --ntasks -t -a -J --job-name",
-        "The flags are `--hosts`, `--cpus`, `--time`, `--array` and `--name`.",
+        "Use the long flags `--hosts`, `--cpus`, `--time`, `--array` or `--name`.",
     ),
     (
         &["queue submit"],
@@ -139,8 +161,8 @@ pub const MISUSES: &[(&[&str], &str, &str)] = &[
     ),
 ];
 
-/// Adds advice to the error if it is about an unexpected or missing argument. `words` are the arguments of
-/// `program`.
+/// Adds advice to the error if it is about an unexpected or missing argument. `words` are the
+/// arguments of `program`.
 #[must_use]
 pub fn with_advice(mut error: Error, program: &Command, words: &[OsString]) -> Error {
     let context = match error.kind() {

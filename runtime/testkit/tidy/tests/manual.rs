@@ -122,8 +122,8 @@ fn table_cells_are_short() {
     let mut problems = Vec::new();
     for path in files(&["README.md", "runtime/docs", "sim"], &["md"]) {
         let page = read(&path);
-        // A program writes these tables from responses and from the comments of types.
-        if path.ends_with("-api.md") || path == "sim/docs/keys.md" {
+        // A program writes these tables from responses.
+        if path.ends_with("-api.md") {
             continue;
         }
         let rows = prose_lines(&page)

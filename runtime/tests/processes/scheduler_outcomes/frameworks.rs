@@ -200,7 +200,10 @@ pub fn wishes(session: &mut Session) {
     };
     let own = |roles: &[&str]| with(info(roles), "id", id.clone());
     let bad = [
-        ("another user", with(own(&["dev"]), "user", json!("nobody"))),
+        (
+            "another user than in `SUBSCRIBE`",
+            with(own(&["dev"]), "user", json!("nobody")),
+        ),
         (
             "a different `checkpoint` setting",
             with(own(&["dev"]), "checkpoint", json!(true)),

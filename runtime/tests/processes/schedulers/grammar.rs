@@ -22,7 +22,7 @@ fn a_verb_stays_a_name_where_something_has_it() {
     let mut web = app("web");
     web["labels"] = json!({ "team": "shop" });
     says(&site, &["app", "create", &file(&site, &web)]);
-    let labelled = ["get", "deployments", "-l", "team=shop", "-o", "name"];
+    let labelled = ["deployments", "list", "-l", "team=shop", "-o", "name"];
     assert_eq!(says(&site, &labelled), "/web\n");
     assert_eq!(says(&site, &["apps", "list", "-o", "name"]), "/web\n");
     assert!(says(&site, &["app", "show", "/web"]).starts_with("/web  running"));
@@ -159,6 +159,8 @@ fn an_unexpected_argument_gets_advice() {
         ("queues create --gres=gpu:1 a.sh", "`--gpus`"),
         ("create secret generic key", "standard input"),
         ("scale web=2", "`tepui scale /web 3`"),
+        ("stack deploy -c compose.yaml shop", "--project shop"),
+        ("create cronjob a --schedule=@daily", "`schedule`"),
         ("status web", "`tepui why NAME`"),
         ("drain --quickly a", "flags are --grace, "),
         ("drain --wiat a", "'--wait'"),

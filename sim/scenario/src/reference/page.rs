@@ -69,7 +69,6 @@ impl Page {
             let meaning = schema["description"].as_str();
             let _ = writeln!(self.text, "{} Form: {form}.", meaning.expect(name));
         } else {
-            let _ = writeln!(self.text, "| key | value | meaning |\n|---|---|---|");
             self.text += &rows.concat();
         }
         for name in std::mem::take(&mut self.open) {
@@ -83,7 +82,10 @@ impl Page {
             let meaning = meaning
                 .as_str()
                 .unwrap_or_else(|| panic!("the key `{key}` needs a comment"));
-            format!("| `{key}` | {form} | {} |\n", meaning.replace('|', "\\|"))
+            match form {
+                "" => format!("- `{key}`: {meaning}\n"),
+                _ => format!("- `{key}` ({form}): {meaning}\n"),
+            }
         };
         if let Some(word) = schema["const"].as_str() {
             rows.push(row(word, "", &schema["description"]));
@@ -107,7 +109,7 @@ impl Page {
             if choice.get("allOf").is_some() {
                 let form = self.form(choice);
                 let meaning = choice["description"].as_str();
-                rows.push(format!("| | {form} | {} |\n", meaning.unwrap_or_default()));
+                rows.push(format!("- {form}: {}\n", meaning.unwrap_or_default()));
             }
             self.rows(choice, rows);
         }

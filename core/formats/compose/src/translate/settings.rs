@@ -209,7 +209,8 @@ fn added_capabilities(node: &Node) -> Result<Vec<&str>, Remark> {
         if !DEFAULT_CAPABILITIES.contains(&name.trim_start_matches("CAP_")) {
             return Err(item.remark(format!(
                 "{} is more than Docker's default capabilities. Remove it, or move it to capAdd \
-                 in x-tepui if the cluster's administrator allows it",
+                 in x-tepui if the cluster's administrator allows it. Agents refuse capabilities \
+                 that affect the host or the network",
                 excerpt(&name)
             )));
         }
