@@ -78,7 +78,7 @@ fn named(session: &mut Session<'_, '_>, name: &str) -> Result<WhyQuestion, Failu
         });
     }
     let other = || nothing("framework, role, application or task", "search", &name);
-    Err(crate::things::queue::unknown(&name).unwrap_or_else(other))
+    Err(crate::things::queue::unknown(session, &name).unwrap_or_else(other))
 }
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {

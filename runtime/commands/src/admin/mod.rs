@@ -26,6 +26,8 @@ use tepui_api::time::Moment;
 #[derive(Clone, Debug, Subcommand)]
 pub enum Command {
     /// Log in to a secure cluster. Stores your token, or prints a login link for the web UI.
+    ///
+    /// For an image registry, set an app's `pullSecret` instead.
     Login(Box<login::Flags>),
     /// Show your identity and permissions.
     Whoami(Box<Asking>),

@@ -3,6 +3,9 @@
 use super::NOUNS;
 use crate::find::short;
 
+pub(super) const INTERACTIVE_WORK: &str = "For a shell, use `tepui queue submit --time 1h -- sleep \
+     infinity`, and then `tepui exec q12 -- bash` with its number.";
+
 /// Words that users know from Docker, Kubernetes, Slurm and Mesos, with what to do instead. A
 /// slash joins a command and its subcommand.
 pub const FOREIGN_COMMANDS: &[(&str, &str)] = &[
@@ -46,7 +49,7 @@ pub const FOREIGN_COMMANDS: &[(&str, &str)] = &[
     ),
     (
         "ps",
-        "`tepui tasks` lists containers, and `tepui apps` lists services.",
+        "`tepui tasks` lists containers, including stopped ones, and `tepui apps` lists services.",
     ),
     (
         "stop",
@@ -174,10 +177,11 @@ pub const FOREIGN_COMMANDS: &[(&str, &str)] = &[
         "`tepui queue submit SCRIPT` submits batch work.",
     ),
     (
-        "srun salloc",
+        "srun",
         "`tepui run -- COMMAND` runs a command now, and `tepui queue submit --wait -- COMMAND` \
          waits for its turn.",
     ),
+    ("salloc", INTERACTIVE_WORK),
     ("squeue qstat", "`tepui queue` lists the submissions."),
     (
         "sacct acct",
@@ -244,16 +248,16 @@ pub fn unknown<'a>(words: &[&str], commands: impl Iterator<Item = &'a str>) -> S
         "deploy" => advice_for("deploys"),
         noun => advice_for(noun),
     });
+    let typed = match of_noun {
+        Some(_) => words.join(" "),
+        None => first.to_owned(),
+    };
     let advice = advice_for(&words.join("/")).or(of_noun);
     let advice = advice.or_else(|| advice_for(first));
     let advice = advice.unwrap_or_else(|| match nearest(first, commands) {
         Some(name) => format!("Did you mean `tepui {name}`?"),
         None => String::from("`tepui help --all` lists all commands."),
     });
-    let typed = match super::verb(first) {
-        Some(_) => words.join(" "),
-        None => first.to_owned(),
-    };
     format!("there is no command '{}'. {advice}", short(&typed))
 }
 

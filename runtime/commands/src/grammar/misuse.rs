@@ -1,5 +1,6 @@
 //! Advice for an argument that a command does not take, such as a flag of another tool.
 
+use super::foreign::INTERACTIVE_WORK;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, Command, Error};
 use std::ffi::OsString;
@@ -49,11 +50,17 @@ pub const MISUSES: &[(&[&str], &str, &str)] = &[
         "--schedule",
         "Write a job with a `schedule` into a file, and use `tepui run FILE`.",
     ),
+    (&["run", "queue submit"], "--pty", INTERACTIVE_WORK),
     (
-        &["run", "queue submit"],
-        "--pty",
-        "For a shell, use `tepui queue submit --time 1h -- sleep infinity`, and then `tepui exec \
-         q12 -- bash` with its number.",
+        &["queue submit"],
+        "-n --ntasks --ntasks-per-node",
+        "Use `--hosts` and `--cpus`. `mpirun` starts one process for each CPU.",
+    ),
+    (
+        &["queue submit"],
+        "--begin --mail-type --mail-user",
+        "The queue has no begin times and sends no mail. Submit later, or from a job with a \
+         `schedule`, and send mail after `tepui queue wait ID`.",
     ),
     (
         &["queue submit"],
@@ -79,7 +86,7 @@ pub const MISUSES: &[(&[&str], &str, &str)] = &[
     ),
     (
         &["queue submit"],
-        "-N --nodes -n --ntasks -t -a -J --job-name",
+        "-N --nodes -t -a -J --job-name",
         "Use the long flags `--hosts`, `--cpus`, `--time`, `--array` or `--name`.",
     ),
     (
@@ -150,6 +157,11 @@ pub const MISUSES: &[(&[&str], &str, &str)] = &[
         "`tepui secret set NAME` reads the value from standard input, or from `--file`.",
     ),
     (
+        &["start"],
+        ANY_WORD,
+        "`tepui start` starts this host. `tepui scale APP 1` starts a stopped app.",
+    ),
+    (
         &["status"],
         ANY_WORD,
         "`tepui why NAME` shows the state of an app, a job or a submission.",
@@ -157,7 +169,8 @@ pub const MISUSES: &[(&[&str], &str, &str)] = &[
     (
         &["top"],
         ANY_WORD,
-        "`tepui agents` and `tepui tasks TASK` show usage. `tepui exec APP -- ps` lists processes.",
+        "`tepui agents --wide` and `tepui tasks TASK` show usage. `tepui exec APP -- ps` lists \
+         processes.",
     ),
 ];
 

@@ -26,6 +26,9 @@ const ROWS_MAX: usize = 1_000_000;
 /// How many finished submissions the default list has, and how many members a detail view.
 const SHOWN: usize = 10;
 
+/// How long an error waits for the queue, only to give better advice.
+const ADVICE_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Flags that select submissions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Args)]
 pub struct ListFlags {
@@ -279,10 +282,17 @@ pub fn task_of(session: &mut Session<'_, '_>, name: &str) -> Result<Option<Strin
     member.task_id.map(Some).ok_or(Failure::missing(text))
 }
 
-/// The error for a `name` that matches nothing, if it is spelled like `q7` or `q7.2`. A number
-/// alone may be meant as a task's id.
-pub fn unknown(name: &str) -> Option<Failure> {
-    let address = Address::parse(name).filter(|_| name.starts_with('q'))?;
+/// The error for a `name` that matches no task, if it is that of a waiting submission, or is
+/// spelled like `q7` or `q7.2`. A number alone may be meant as a task's id.
+pub fn unknown(session: &mut Session<'_, '_>, name: &str) -> Option<Failure> {
+    let Some(address) = Address::parse(name).filter(|_| name.starts_with('q')) else {
+        let mut all = unfinished(session, ADVICE_TIMEOUT)?.rows.items.into_iter();
+        let id = all
+            .find(|one| one.name == name && one.started.is_none())?
+            .id;
+        let text = format!("submission {id} has not started: see `tepui why q{id}`");
+        return Some(Failure::missing(text));
+    };
     let (thing, list) = match address.index {
         Some(_) => ("member", format!("queue show {}", address.id)),
         None => ("submission", "queue".to_string()),
@@ -290,13 +300,18 @@ pub fn unknown(name: &str) -> Option<Failure> {
     Some(nothing(thing, &list, &address.to_string()))
 }
 
+/// The first page of the default scheduler's unfinished submissions, if it responds in time.
+fn unfinished(session: &mut Session<'_, '_>, timeout: Duration) -> Option<Queue> {
+    let usual = std::mem::replace(&mut session.timeout, timeout);
+    let read = session.view(&format!("queue?status={UNFINISHED}&limit={PAGE}"));
+    session.timeout = usual;
+    read.ok()
+}
+
 /// The line of `tepui status` about the default scheduler's queue. `None` if no submission is
 /// unfinished, or the scheduler does not respond within `timeout`.
 pub fn status_line(session: &mut Session<'_, '_>, timeout: Duration) -> Option<String> {
-    let usual = std::mem::replace(&mut session.timeout, timeout);
-    let read = session.view::<Queue>(&format!("queue?status={UNFINISHED}&limit={PAGE}"));
-    session.timeout = usual;
-    let rows = read.ok()?.rows;
+    let rows = unfinished(session, timeout)?.rows;
     let [running, waiting] = ["running", "waiting"].map(|state| rows.count(state));
     if running + waiting == 0 {
         return None;

@@ -263,7 +263,7 @@ pub fn one(
                 Some((framework, task)) => one(session, task, Some(framework)),
                 None => {
                     let no_task = || nothing(FINDER.thing, KIND.path, name);
-                    Err(super::queue::unknown(name).unwrap_or_else(no_task))
+                    Err(super::queue::unknown(session, name).unwrap_or_else(no_task))
                 }
             };
         }

@@ -149,6 +149,11 @@ fn waiting_work_says_when_it_starts_and_a_wait_outlasts_the_leaders() {
         let why = ends(command(&cluster, "why 2", ""), 0);
         why.contains("Expected start").then_some(())
     });
+    let name = shown(&cluster, "2")["name"].as_str().unwrap().to_owned();
+    for verb in ["why", "logs"] {
+        let advice = ends(command(&cluster, &format!("{verb} {name}"), ""), 3);
+        assert!(advice.contains("`tepui why q2`"), "{advice}");
+    }
     let status = ends(command(&cluster, "status", ""), 0);
     assert!(status.contains("Queue: 1 running, 1 waiting"), "{status}");
     ends(command(&cluster, "queue wait 2 --timeout 1ms", ""), 124);

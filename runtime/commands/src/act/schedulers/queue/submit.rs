@@ -90,6 +90,10 @@ fn time_limit(text: &str) -> Result<Duration, &'static str> {
 }
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags, common: &Common) -> Result<(), Failure> {
+    if flags.array.as_ref().is_some_and(|text| text.contains('%')) {
+        let text = "--array takes only indices: limit the running members with --at-once";
+        return Err(Failure::new(code::FAILED, text));
+    }
     let mut definition = definition(session, flags)?;
     let key = flags.key.clone().unwrap_or_else(random_key);
     definition["key"] = json!(key);
