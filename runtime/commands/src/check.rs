@@ -47,9 +47,15 @@ fn values(all: impl Iterator<Item = (&'static str, &'static str)>) -> PossibleVa
 impl Flags {
     /// Whether a condition or a note counts for the exit code.
     fn wants(&self, id: &str) -> bool {
-        let has = |ids: &[String]| ids.iter().any(|own| own == id);
         let is_usual = self.conditions.is_empty() && NOTES.iter().all(|(note, _)| *note != id);
-        (is_usual || has(&self.conditions) || has(&self.also)) && !has(&self.ignore)
+        self.names(id) || (is_usual && !self.ignore.iter().any(|own| own == id))
+    }
+
+    /// Whether the user asks for this by name. Only then does a note count, even one from a later
+    /// release.
+    fn names(&self, id: &str) -> bool {
+        let has = |ids: &[String]| ids.iter().any(|own| own == id);
+        (has(&self.conditions) || has(&self.also)) && !has(&self.ignore)
     }
 }
 
@@ -128,11 +134,9 @@ fn check(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(Level, String)
         && !flags.ignore.iter().any(|id| id == UNCHECKED);
     let now = session.now();
     let all = view.faults.iter().chain(&view.notes);
-    let mut faults: Vec<Fault> = all
-        .clone()
-        .filter(|one| flags.wants(&one.id))
-        .cloned()
-        .collect();
+    let problems = view.faults.iter().filter(|one| flags.wants(&one.id));
+    let notes = view.notes.iter().filter(|one| flags.names(&one.id));
+    let mut faults: Vec<Fault> = problems.chain(notes).cloned().collect();
     merge(&mut faults);
     // In Nagios' format, `|` separates the text from the performance data.
     let text = |fault: &Fault| sentence(fault, now).replace('|', "/");
@@ -177,7 +181,7 @@ fn check(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(Level, String)
     }
     if flags.conditions.is_empty() {
         for note in &view.notes {
-            if !flags.wants(&note.id) && !flags.ignore.contains(&note.id) {
+            if !flags.names(&note.id) && !flags.ignore.contains(&note.id) {
                 let _ = write!(out, "\nNote: {}", text(note));
             }
         }

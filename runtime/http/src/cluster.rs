@@ -296,7 +296,7 @@ async fn send_to(
     let body = Bytes::copy_from_slice(json.unwrap_or_default());
     let request = request
         .header("Host", host)
-        .header("User-Agent", "tepui")
+        .header("User-Agent", concat!("tepui/", env!("CARGO_PKG_VERSION")))
         .header("Connection", "close")
         .body(Full::new(body))
         .map_err(|error| RequestError::failed(host, &error))?;

@@ -271,3 +271,14 @@ fn a_master_that_has_just_started_is_given_time() {
     assert_eq!((ran.code, &*ran.errors), (0, ""));
     assert!(ran.out.contains("master 3 leads"), "{}", ran.out);
 }
+
+#[test]
+fn a_note_of_a_later_release_does_not_fail_a_check() {
+    let mut place = Place::new(Size::Well);
+    let before = place.run(&["check"]).out;
+    let note = tepui_api::faults::Fault::warning("later", "Something new", &["status"]);
+    place.fake.cluster.notify_notes.push(note);
+    let after = place.run(&["check"]).out;
+    assert_eq!(after.lines().next(), before.lines().next());
+    assert!(after.contains("Note: Something new"), "{after}");
+}

@@ -339,6 +339,7 @@ impl World for Fake {
                 query,
                 body: request.body.unwrap_or_default(),
                 accept_json: true,
+                user_agent: "",
                 now: self.now,
                 caller: &Caller::default(),
                 policy: self.policy,

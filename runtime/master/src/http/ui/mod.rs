@@ -243,8 +243,12 @@ impl UiRequest {
         let own = rights::filtered(&self.caller, whole);
         let cluster = own.as_ref().unwrap_or(whole);
         let policy = CallerPolicy::new(&self.caller, cluster, audit::is_authenticated(&self.head));
-        let accepted = self.head.headers.get(header::ACCEPT);
-        let accepted = accepted.and_then(|accepted| accepted.to_str().ok());
+        let text_of = |name| {
+            let value = self.head.headers.get(name);
+            value
+                .and_then(|value| value.to_str().ok())
+                .unwrap_or_default()
+        };
         let answer = tepui_ui::answer(
             cluster,
             &tepui_api::Request {
@@ -252,7 +256,8 @@ impl UiRequest {
                 path: self.head.uri.path(),
                 query: self.head.uri.query().unwrap_or_default(),
                 body: std::str::from_utf8(&self.body).unwrap_or_default(),
-                accept_json: accepted.is_some_and(|kind| kind.starts_with("application/json")),
+                accept_json: text_of(header::ACCEPT).starts_with("application/json"),
+                user_agent: text_of(header::USER_AGENT),
                 now: now(),
                 caller: &self.actor,
                 policy: &policy,
