@@ -77,7 +77,8 @@ class Book:
         if not path or "://" in path:
             return found[0]
         file = (page.parent / path).resolve()
-        if file.is_dir():
+        # Directories and scripts are of use only in a checkout.
+        if file.is_dir() or file.read_bytes().startswith(b"#!"):
             return text
         if file.suffix != ".md":
             self.write(place_of(file), file.read_bytes())
@@ -167,7 +168,7 @@ def main() -> None:
         site = root / "book"
         # mdBook drops that file, but the pages still load it.
         (site / "fonts").mkdir(exist_ok=True)
-        (site / "fonts/fonts.css").touch()
+        (site / "fonts/fonts.css").write_text("/* The manual uses the system's fonts. */\n")
         for page in site.rglob("*.html"):
             move_scripts_to_files(site, page)
         if problems := broken_links(site):
