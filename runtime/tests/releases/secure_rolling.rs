@@ -144,7 +144,7 @@ fn use_new_features(nodes: &mut Nodes, features: &[&str]) {
 #[ignore = "restarts nine hosts; run it before a release"]
 fn a_secure_rolling_upgrade_and_back_loses_and_restarts_nothing() {
     let name = "a_secure_rolling_upgrade_and_back_loses_and_restarts_nothing";
-    if !apart(module_path!(), name, "set -- \"$@\" --ignored") {
+    if !apart(module_path!(), name, "") {
         return;
     }
     let previous: &Path = &previous();
