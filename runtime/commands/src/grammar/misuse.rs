@@ -157,11 +157,6 @@ pub const MISUSES: &[(&[&str], &str, &str)] = &[
         "`tepui secret set NAME` reads the value from standard input, or from `--file`.",
     ),
     (
-        &["start"],
-        ANY_WORD,
-        "`tepui start` starts this host. `tepui scale APP 1` starts a stopped app.",
-    ),
-    (
         &["status"],
         ANY_WORD,
         "`tepui why NAME` shows the state of an app, a job or a submission.",
