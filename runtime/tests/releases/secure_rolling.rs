@@ -73,13 +73,18 @@ status 0 tepui apps /shop/step-@steps@ --json => /0/app/running=1 /0/instances/0
 
 /// Commands that the previous release could not follow. The first is also allowed before a
 /// downgrade.
-const NEW_FEATURES: [&str; 5] = [
-    "queue submit --wait --timeout 60s -- true",
-    "volumes backup /shop/db --timeout 60s",
-    "quota preemptible batch --yes",
-    "principal add ci --may deploy --apps /shop/%",
-    "network enable --tunnel vxlan --no-wait --yes",
+const NEW_FEATURES: [&str; 4] = [
+    "notify ping http://127.0.0.1:9/ping",
+    "run prefix.json --yes --timeout 60s",
+    "run named.json --yes --timeout 60s",
+    "backups enable @place@ --recovery-key-file recovery.key --yes --timeout 60s",
 ];
+
+const PREFIX: &str = r#"{"id": "/shop/site", "instances": 0, "cmd": "true",
+"publish": [{"domain": "shop.example", "path": "/api", "stripPrefix": true}]}"#;
+const NAMED: &str = r#"{"id": "/store", "volumes": {"data": {"size": 8}},
+"apps": [{"id": "api", "cpus": 0.01, "mem": 32, "cmd": "exec sleep 900",
+"volumes": [{"path": "data", "volume": "data"}]}]}"#;
 
 fn run(nodes: &mut Nodes, probes: &str) {
     probe::run(nodes, &probe::parse(probes));
@@ -109,7 +114,13 @@ fn create(binary: &Path) -> Nodes {
     write(&nodes, "web.json", WEB);
     write(&nodes, "long.json", LONG_JOB);
     write(&nodes, "step.json", STEP_JOB);
+    write(&nodes, "prefix.json", PREFIX);
+    write(&nodes, "named.json", NAMED);
     write(&nodes, "password", "value");
+    let place = nodes.directory().join("place");
+    fs::create_dir(&place).unwrap();
+    let place = place.display().to_string();
+    nodes.variables.insert("place".into(), place);
     nodes.variables.insert("steps".into(), "0".into());
     run(&mut nodes, WORKLOAD);
     run(&mut nodes, SETTLED);
@@ -125,10 +136,13 @@ fn replace(nodes: &mut Nodes, host: &'static str, binary: &Path) {
 
 fn assert_refuses_new_features(nodes: &Nodes) {
     for arguments in NEW_FEATURES {
+        let arguments = arguments.replace("@place@", &nodes.variables["place"]);
         let mut command = nodes.command(current());
         let output = command.args(arguments.split(' ')).output().unwrap();
         let errors = String::from_utf8_lossy(&output.stderr).to_lowercase();
-        let is_refused = !output.status.success() && errors.contains("upgrade");
+        // A scheduler of the previous release can only say that it does not know a key.
+        let says_why = errors.contains("upgrade") || errors.contains("stripprefix: is unknown");
+        let is_refused = !output.status.success() && says_why;
         assert!(is_refused, "{arguments}: {output:?}");
     }
 }
