@@ -2,9 +2,8 @@
 //! sending every call in both JSON and protobuf.
 
 use super::client::Exchange;
-use super::until;
+use super::{table, until};
 use serde_json::Value;
-use std::fmt::Write as _;
 use tepui_mesos::json;
 use tepui_mesos::media::Codec;
 use tepui_mesos::reflect::Message;
@@ -55,7 +54,7 @@ pub struct Table {
 }
 
 impl Table {
-    /// Creates a table without rows. `head` is the text that is printed above the rows.
+    /// Creates a table without rows. `head` is the start of its page.
     pub fn new(head: &'static str) -> Table {
         Table {
             head,
@@ -65,7 +64,7 @@ impl Table {
 
     /// Adds the outcome of one call.
     pub fn row(&mut self, codec: Codec, call: &str, case: &str, outcome: &str) {
-        let row = [call, case, outcome].map(|cell| cell.trim().replace('|', "\\|"));
+        let row = [call, case, outcome].map(|cell| cell.trim().to_owned());
         let at = usize::from(codec == Codec::Protobuf);
         self.rows[at].push(row);
     }
@@ -106,18 +105,16 @@ impl Table {
         }
     }
 
-    /// Checks that both codecs had the same outcomes, and that `docs/<file>` contains them. With
-    /// `TEPUI_REWRITE=1` it writes the file instead.
-    pub fn finish(self, file: &str) {
+    /// Checks that both codecs had the same outcomes, and that the manual's page and data file
+    /// `name` contain them. With `TEPUI_REWRITE=1` it writes these instead.
+    pub fn finish(self, name: &str) {
         let [json, protobuf] = &self.rows;
         assert_eq!(json.len(), protobuf.len());
-        let mut table = String::from(self.head);
         for (row, other) in json.iter().zip(protobuf) {
             assert_eq!(row, other, "the codecs disagree");
-            let [call, case, outcome] = row;
-            writeln!(table, "| {call} | {case} | {outcome} |").unwrap();
         }
-        super::table::kept(file, &table);
+        let calls = table::kept_cases(name, ["call or event", "case", "outcome"], json);
+        table::kept(&format!("{name}.md"), &format!("{}{calls}", self.head));
     }
 }
 

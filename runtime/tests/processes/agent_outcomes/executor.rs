@@ -20,12 +20,6 @@ A secure cluster also [checks the permissions](permissions.md#at-an-agent) of ea
 The endpoint is `POST /api/v1/executor`, also available under `/slave(1)`. It accepts JSON and
 protobuf. The agent sends the event `ERROR` only to an executor whose container terminated while
 the executor was subscribing.
-
-The test `agent_outcomes` generates this page. It makes each call against real processes,
-once in JSON and once in protobuf, and fails if the results differ.
-
-| Call or event | Case | Outcome |
-|---|---|---|
 ";
 
 /// An executor whose calls the test sends.
@@ -364,5 +358,5 @@ fn every_call_and_event_of_executors_has_its_outcomes_in_both_codecs() {
             state["frameworks"].as_array()?.is_empty().then_some(())
         });
     }
-    table.finish("executor-api.md");
+    table.finish("executor-api");
 }

@@ -22,12 +22,6 @@ The endpoint is `POST /api/v1` or `POST /api/v1/operator`, both also available u
 It accepts JSON and protobuf. The request of `ATTACH_CONTAINER_INPUT` is a stream of records
 (`application/recordio`, with `Message-Content-Type`). A streamed response has the same format if
 the `Accept` header requests it (with `Message-Accept`).
-
-The test `agent_outcomes` generates this page. It makes each call against real processes,
-once in JSON and once in protobuf, and fails if the results differ.
-
-| Call | Case | Outcome |
-|---|---|---|
 ";
 
 fn plain(kind: &str, contains: &[&str]) -> Step {
@@ -194,5 +188,5 @@ fn every_call_of_operators_has_its_outcomes_in_both_codecs() {
         containers::streams(&mut table, cluster.agent(), codec, container);
         table.steps::<Call, Response>(at, codec, &providers(), &general);
     }
-    table.finish("agent-api.md");
+    table.finish("agent-api");
 }

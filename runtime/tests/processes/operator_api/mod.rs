@@ -1,5 +1,5 @@
 //! Tests every call of a master's v1 operator API, in both codecs, with each of its outcomes. The
-//! outcomes must be those in `docs/reference/operator-api.md`; `TEPUI_REWRITE=1` rewrites it.
+//! outcomes must be those in `docs/reference/operator-api.csv`; `TEPUI_REWRITE=1` rewrites it.
 
 mod script;
 
@@ -36,7 +36,7 @@ fn every_call_has_its_outcomes_in_both_codecs() {
         let general = |text: &str| general(text, agent);
         table.steps::<Call, Response>(at, codec, &steps(agent), &general);
     }
-    table.finish("operator-api.md");
+    table.finish("operator-api");
 }
 
 #[test]

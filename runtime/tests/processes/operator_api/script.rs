@@ -13,12 +13,6 @@ A secure cluster also [checks the permissions](permissions.md#at-a-master) of ea
 The endpoint is `POST /api/v1` or `POST /api/v1/operator`, both also available under `/master`. It
 accepts JSON and protobuf. A master that is not the leader returns 307 with the leader's address,
 or 503.
-
-The test `operator_api` generates this page. It makes each call against real processes,
-once in JSON and once in protobuf, and fails if the results differ.
-
-| Call | Case | Outcome |
-|---|---|---|
 ";
 
 /// Returns all calls of the operator API that the test sends, in order, each with its expected

@@ -1,5 +1,5 @@
 //! Tests every call of the scheduler API, in both codecs, with each of its outcomes, against a real
-//! master and a real agent. The outcomes must be those in `docs/reference/scheduler-api.md`;
+//! master and a real agent. The outcomes must be those in `docs/reference/scheduler-api.csv`;
 //! `TEPUI_REWRITE=1` rewrites that file.
 
 #![expect(
@@ -21,7 +21,7 @@ use session::{Place, Row};
 use std::fmt::Write as _;
 use tepui_mesos::media::Codec;
 
-/// The text above the generated table in the documentation.
+/// The start of the page in the manual.
 const HEAD: &str = "\
 # The scheduler API of masters
 
@@ -29,13 +29,6 @@ A secure cluster also [checks the permissions](permissions.md#frameworks) of eac
 
 The endpoint is `POST /api/v1/scheduler`, also available under `/master`. It accepts JSON and
 protobuf. A master that is not the leader returns 307 with the leader's address, or 503.
-
-The test `scheduler_outcomes` generates this page. It makes the calls in this order against a real
-master and agent, once in JSON and once in protobuf, and fails if the results differ. The last
-column lists the events that follow on the framework's stream, except offers and heartbeats.
-
-| Call | Case | Answer | Events |
-|---|---|---|---|
 ";
 
 const DOMAINS: [&str; 2] = ["near", "far"];
@@ -110,18 +103,17 @@ fn every_call_has_its_outcomes_in_both_codecs() {
         assert_eq!(one, other, "the codecs disagree");
     }
     assert_eq!(found.len(), other.len());
-    let mut text = String::from(HEAD);
-    for row in &found {
-        let cells = [&row.call, &row.case, &row.answer, &row.events];
-        let cells = cells.map(|text| table::cell(text));
-        let [call, case, answer, events] = cells;
-        let call = if call == "-" {
-            call
-        } else {
-            format!("`{call}`")
-        };
-        writeln!(text, "| {call} | {case} | {answer} | {events} |").unwrap();
-    }
+    let cases: Vec<[String; 4]> = found
+        .into_iter()
+        .map(|row| [row.call, row.case, row.answer, row.events])
+        .collect();
+    let columns = [
+        "call",
+        "case",
+        "response",
+        "events but offers and heartbeats",
+    ];
+    let mut text = String::from(HEAD) + &table::kept_cases("scheduler-api", columns, &cases);
     let found = capabilities(Codec::Json);
     assert_eq!(found, capabilities(Codec::Protobuf), "the codecs disagree");
     text.push_str(CAPABILITIES);
