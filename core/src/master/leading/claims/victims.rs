@@ -342,7 +342,7 @@ impl Leading {
     }
 
     /// For each role with a guarantee, what it uses or has reserved: without offers, holds,
-    /// revocable resources, and victims that are being stopped.
+    /// vacancies, revocable resources, and victims that are being stopped.
     pub(super) fn guaranteed_usage(&self) -> BTreeMap<Role, Quantities> {
         let mut usage = BTreeMap::new();
         for (role, quota) in &self.operator.state().quotas {
@@ -365,6 +365,9 @@ impl Leading {
         for (_, key, held) in self.claims.holds() {
             let role = &self.claims[key].claim.role;
             subtract(role, &held.resources.quota_amounts());
+        }
+        for vacancy in self.claims.vacancies.values().flatten() {
+            subtract(&vacancy.role, &vacancy.resources.quota_amounts());
         }
         for (_, role, amounts) in self.stopping(self.allocation.now()) {
             subtract(&role, &amounts);
