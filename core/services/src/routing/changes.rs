@@ -90,7 +90,9 @@ impl Routing {
                 self.ingress
                     .on_order_step(&domain, step, now.wall, turn.step)?;
             }
-            RoutingRequest::RetryOrder(domain) => self.ingress.retry_order(&domain, turn.step)?,
+            RoutingRequest::RetryOrder(domain) => {
+                self.ingress.retry_order(&domain, now.wall, turn.step)?;
+            }
         }
         Ok(())
     }

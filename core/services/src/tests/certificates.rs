@@ -152,6 +152,19 @@ fn the_cas_wait_applies_until_an_operator_retries() {
 }
 
 #[test]
+fn a_retry_keeps_the_failures_of_a_domain_that_is_published_again() {
+    let mut bench = published();
+    fail(&mut bench, None);
+    bench.route(RoutingRequest::RetryOrder(DOMAIN.into()));
+    let web = automatic("/shop/web", DOMAIN);
+    bench.change(Change::DeleteApp(web.id.clone()));
+    bench.deploy(&site("/blog/web", "one.example"));
+    bench.deploy(&web);
+    fail(&mut bench, None);
+    assert_eq!(minutes_until_due(&mut bench), 4);
+}
+
+#[test]
 fn a_failed_self_check_is_shown_and_delays_neither_this_domain_nor_others() {
     let mut bench = published();
     bench.deploy(&automatic("/wiki/web", "wiki.example"));

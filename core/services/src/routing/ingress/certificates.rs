@@ -182,13 +182,19 @@ impl Ingress {
 
     /// Lets the next order start at once. The count of failures stays, so the backoff continues to
     /// grow if that order fails too.
-    pub fn retry_order(&mut self, domain: &str, writes: &mut Writes) -> Result<(), Error> {
+    pub fn retry_order(
+        &mut self,
+        domain: &str,
+        now: Wall,
+        writes: &mut Writes,
+    ) -> Result<(), Error> {
         if self.domains.tls(domain) != Tls::Automatic {
             let message = format!("No app publishes {domain} with an automatic certificate.");
             return Err(Error::invalid("/domain", message));
         }
         let mut order = self.orders.get(domain).cloned().unwrap_or_default();
-        order.not_before = Wall(0);
+        // The record of an unpublished domain expires relative to this time.
+        order.not_before = order.not_before.min(now);
         self.store_order(domain, order, writes);
         Ok(())
     }
