@@ -244,6 +244,9 @@ impl Running {
                 Error::Invalid(problems) => {
                     Vec::from_iter(problems.into_iter().map(|one| one.message)).join(" ")
                 }
+                Error::Locked(_) => String::from(
+                    "a deployment of its apps is in progress. Try again when that has ended",
+                ),
                 other => format!("{other}"),
             };
             format!("the definitions cannot be changed: {why}")
