@@ -399,3 +399,23 @@ fn a_refused_clone_reports_no_task_as_gone() {
     repeat("operator/sharing", &[142, 1085]);
     repeat("operator/everything", &[1085]);
 }
+
+#[test]
+fn what_an_ended_task_has_freed_does_not_count_towards_its_roles_guarantee() {
+    repeat("sharing/contention", &[144, 248]);
+}
+
+#[test]
+fn the_backoff_of_a_domain_survives_a_retry_and_its_removal() {
+    repeat("network/certificates", &[63, 238]);
+}
+
+#[test]
+fn a_group_without_an_order_starts_one_beside_those_of_others() {
+    repeat("network/renewals", &[4]);
+}
+
+#[test]
+fn a_conversion_is_undone_if_a_step_locks_its_app() {
+    repeat("operator/project", &[117]);
+}

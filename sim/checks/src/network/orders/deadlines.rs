@@ -1,6 +1,6 @@
 //! Checks that the client starts and ends its work in time.
 
-use super::self_checks::{has_error, pause, places};
+use super::self_checks::{has_error, pause};
 use super::{CLOCK_ERROR_MAX, Promises, later};
 use crate::network::Context;
 use crate::network::ca::World;
@@ -78,7 +78,7 @@ impl Promises {
                 .filter(|one| one.epoch == world.epoch);
             let is_due = current.is_none_or(|issued| self.plan(issued).renew_by <= cx.wall());
             let must_start = is_due
-                && self.attempts() < places(leader, &domain)
+                && self.attempts() < self.places(leader, &domain)
                 && !self.is_ordering(&domain)
                 && !self.is_waiting(&domain, now);
             let passes = acme.skips_self_check

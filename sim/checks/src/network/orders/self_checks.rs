@@ -9,6 +9,7 @@ use tepui_core::time::Now;
 use tepui_services::{Acme, Services};
 
 const ATTEMPTS_MAX: usize = 8;
+const ATTEMPTS_MAX_FOR_FIRST_OF_GROUP: usize = 16;
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
@@ -25,14 +26,6 @@ pub(super) fn has_error(leader: &Services, domain: &str) -> bool {
     record.is_some_and(|record| record.error.is_some())
 }
 
-/// How many attempts may run once that of this domain has started.
-pub(super) fn places(leader: &Services, domain: &str) -> usize {
-    match has_error(leader, domain) {
-        true => ATTEMPTS_MAX / 2,
-        false => ATTEMPTS_MAX,
-    }
-}
-
 #[derive(Debug)]
 struct Due {
     since: Duration,
@@ -45,6 +38,8 @@ pub(super) struct SelfChecks {
     acme: Option<Acme>,
     balancers: usize,
     due: BTreeMap<String, Due>,
+    /// The top-level group of each domain, when it was last due.
+    owners: BTreeMap<String, Option<String>>,
 }
 
 impl SelfChecks {
@@ -100,6 +95,8 @@ impl Promises {
         let domains = leader.due_certificates(clock);
         checks.due.retain(|domain, _| domains.contains(domain));
         for domain in domains {
+            let owner = leader.owner_of(&domain).map(String::from);
+            checks.owners.insert(domain.clone(), owner);
             checks.due.entry(domain).or_insert(Due {
                 since: now,
                 pauses_until: now,
@@ -107,9 +104,25 @@ impl Promises {
         }
     }
 
+    /// How many attempts may run once that of this domain has started.
+    pub(super) fn places(&self, leader: &Services, domain: &str) -> usize {
+        let owners = &self.self_checks.owners;
+        let is_of_same_group = |job: &Job| {
+            matches!(job, Job::Attempt(other)
+                if other != domain && owners.get(other) == owners.get(domain))
+        };
+        if !self.runs.keys().any(is_of_same_group) {
+            ATTEMPTS_MAX_FOR_FIRST_OF_GROUP
+        } else if has_error(leader, domain) {
+            ATTEMPTS_MAX / 2
+        } else {
+            ATTEMPTS_MAX
+        }
+    }
+
     pub(super) fn check_room(&self, cx: &mut Context<'_>, domain: &str) {
         let leader = cx.leader().expect("only a leader has a client");
-        if self.attempts() > places(leader, domain) {
+        if self.attempts() > self.places(leader, domain) {
             let found = format!("{domain} starts as one of {} attempts", self.attempts());
             cx.violate("network.orders-are-bounded", found);
         }

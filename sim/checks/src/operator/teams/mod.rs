@@ -10,7 +10,7 @@
 //! | `domains-stay-with-their-group` | a domain that it has stopped publishing |
 //!
 //! A fault starts each wait again, and excuses a replacement: a new leader does not know what an
-//! ended task has freed.
+//! ended task has freed. An order that it interrupts counts as failed, and waits for its backoff.
 
 mod backups;
 mod certificates;
@@ -32,6 +32,7 @@ use tepui_core::model::FrameworkInfo;
 use tepui_core::resources::Role;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Failure;
+use tepui_core::time::Wall;
 use tepui_services::{
     Answer, App, AppChange, Change, Config, Mode, Reply, Request, Selection, Services,
 };
@@ -106,6 +107,8 @@ pub(crate) struct Teams {
     theft: Option<u64>,
     faults: u64,
     calm_from: Duration,
+    /// The domains whose order a fault has interrupted, each with the end of its backoff.
+    interrupted: BTreeMap<String, Wall>,
     waits: BTreeMap<Wait, Duration>,
 }
 
@@ -218,7 +221,8 @@ impl Teams {
             let uncertified = app
                 .routing
                 .sites()
-                .filter(|site| !self.certificates.has(&site.domain));
+                .filter(|site| !self.certificates.has(&site.domain))
+                .filter(|site| self.interrupted.get(&site.domain) < Some(&cx.wall()));
             waits.extend(uncertified.map(|site| Wait::Certificate(site.domain.clone())));
             for agent in cx.agents().filter(|_| view.tasks.is_empty()) {
                 let total = agent.resources.quantities().milli("cpus");
@@ -245,6 +249,11 @@ impl Teams {
         }
         if now < self.calm_from || cx.is_healed() {
             self.disturbed.1 = false;
+            let orders = leader.certificate_orders().iter();
+            self.interrupted = orders
+                .filter(|(_, order)| order.failures > 0)
+                .map(|(domain, order)| (domain.clone(), order.not_before))
+                .collect();
             return self.waits.clear();
         }
         let mut earlier = std::mem::take(&mut self.waits);
@@ -287,6 +296,7 @@ impl Users for Teams {
             theft: None,
             faults: 0,
             calm_from: Duration::ZERO,
+            interrupted: BTreeMap::new(),
             waits: BTreeMap::new(),
         }
     }

@@ -122,6 +122,15 @@ impl BackupRules {
             check_newest(volume, before)?;
         }
         self.follow_schedules(volumes, now.wall, after);
+        for volume in volumes.iter().filter(|one| one.policy.is_some()) {
+            // A user's request has failed, and no scheduled backup is missing.
+            if before.is_requested(&volume.view.key)
+                && self.attempt_rule(volume, now.wall, after) == Rule::Forbidden
+                && let Some(schedule) = self.schedules.get_mut(&volume.view.key)
+            {
+                schedule.stalled_since = None;
+            }
+        }
         self.check_warnings(leader, volumes, now, after)
     }
 

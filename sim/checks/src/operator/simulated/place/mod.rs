@@ -239,6 +239,12 @@ impl PlaceOperator {
         for host in &self.hosts {
             cx.intervene(Intervention::ReplaceDisk(host.clone()));
         }
+        // The masters of a real restore have no connection to these agents, so they offer none.
+        for agent_id in agents.iter().map(|one| one.agent.id.clone()) {
+            cx.intervene(Intervention::Ask(MasterRequest::DeactivateAgent {
+                agent_id,
+            }));
+        }
         self.driver = None;
         self.loss = Loss::Rescuing(agents.iter().map(|one| one.agent.id.clone()).collect());
     }

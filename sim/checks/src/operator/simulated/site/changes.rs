@@ -396,7 +396,11 @@ impl SiteOperator {
             let is_conversion = matches!(one.order.work, Work::Convert { .. });
             let is_affected = !one.volumes.scope.is_disjoint(&set)
                 || one.volumes.stopped_apps.contains(owner.name());
-            if (is_affected && (is_conversion || !is_minor)) || (is_conversion && has_limit) {
+            // A deployment of the step also locks the stopped database that the step waits for.
+            let is_locked = owner.name() == STEP && one.volumes.stopped_apps.contains("db");
+            if (is_affected && (is_conversion || !is_minor))
+                || (is_conversion && (has_limit || is_locked))
+            {
                 one.spoil();
             }
             one.volumes.is_touched |= is_affected;
