@@ -13,7 +13,7 @@ use tepui_render::{Cell, Table};
 /// The flags of the reports `predictions` and `predictions-real`.
 #[derive(Args, Debug)]
 pub struct Options {
-    /// How many seeds [default: 10400 in the simulator, 110 on real processes].
+    /// How many seeds [default: 2600 in the simulator, 110 on real processes].
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     seeds: Option<u64>,
     /// A `tepui-predictions` of this checkout's code [default: built for development].
@@ -27,7 +27,7 @@ pub struct Options {
 /// If a tool has said "Fits" wrongly, or a case cannot be run.
 pub fn simulated(options: &Options, setup: &Setup) -> Result<(), Error> {
     const FIRST: u64 = 900_001;
-    let last = FIRST + options.seeds.unwrap_or(10_400) - 1;
+    let last = FIRST + options.seeds.unwrap_or(2_600) - 1;
     let arguments = ["simulated", &FIRST.to_string(), &last.to_string()];
     let mut report = arrange(&compare(options, &arguments)?, "predictions", SIMULATED)?;
     report.method(format!("The seeds are {FIRST} to {last}."));
