@@ -24,12 +24,13 @@ pub struct Framework {
     kept: Vec<Value>,
 }
 
-/// The sum of all memory in these resources, in megabytes.
-fn memory(resources: &Value) -> f64 {
+/// The sum of all resources with this name, in thousandths.
+fn thousandths(resources: &Value, name: &str) -> i64 {
     let resources = resources.as_array().into_iter().flatten();
-    let memory = resources.filter(|resource| resource["name"] == "mem");
-    memory
+    resources
+        .filter(|resource| resource["name"] == name)
         .filter_map(|resource| resource["scalar"]["value"].as_f64())
+        .map(|amount| (amount * 1000.0).round() as i64)
         .sum()
 }
 
@@ -99,11 +100,16 @@ impl Framework {
         offer
     }
 
-    /// Waits for an offer with enough memory for these tasks and executors, and with ports if they
-    /// need any. Smaller offers are declined, so that the master offers their resources again
-    /// together with any that have become free.
+    /// Waits for an offer with enough CPUs, memory and disk for these tasks and executors, and with
+    /// ports if they need any. Smaller offers are declined, so that the master offers their
+    /// resources again together with any that have become free.
     fn offer_for(&mut self, users: &[&Value]) -> Value {
-        let needed: f64 = users.iter().map(|user| memory(&user["resources"])).sum();
+        let needed = |name: &str| -> i64 {
+            let amounts = users
+                .iter()
+                .map(|user| thousandths(&user["resources"], name));
+            amounts.sum()
+        };
         let needs_ports = users.iter().any(|user| has_ports(&user["resources"]));
         loop {
             let offer = self.offer();
@@ -116,7 +122,10 @@ impl Framework {
                 continue;
             }
             let offered = &offer["resources"];
-            if memory(offered) >= needed && (has_ports(offered) || !needs_ports) {
+            let suffices = |name: &str| thousandths(offered, name) >= needed(name);
+            if ["cpus", "mem", "disk"].into_iter().all(suffices)
+                && (has_ports(offered) || !needs_ports)
+            {
                 return offer;
             }
             self.accept(&offer, &json!([]));
