@@ -40,7 +40,7 @@ remove() {
 }
 
 compare_speed() {
-  local project round docker tepui ratio unchanged
+  local project round returned docker tepui ratio unchanged
   for project in django forge wordpress; do
     for round in $(seq 0 "$rounds"); do
       # The first round fills the caches.
@@ -50,12 +50,13 @@ compare_speed() {
       run_unchanged $project >>$project.unchanged
       remove $project
     done
-    docker=$(median $project.docker 1) tepui=$(median $project.tepui 2)
+    # `up --wait` does not wait for a service without a health check, so responses are compared.
+    returned=$(median $project.docker 1) docker=$(median $project.docker 2)
+    tepui=$(median $project.tepui 2)
     unchanged=$(median $project.unchanged 1)
     ratio=$(awk -v a="$tepui" -v b="$docker" 'BEGIN { printf "%.2f", a / b }')
-    add_table_row speed "\`$project\`" "$docker s" "$(median $project.docker 2) s" "$tepui s" "$ratio" \
-      "$unchanged s"
-    [[ $ratio = 0.* || $ratio = 1.00 ]] || misses+=("$project answers later than \`up --wait\` returns")
+    add_table_row speed "\`$project\`" "$returned s" "$docker s" "$tepui s" "$ratio" "$unchanged s"
+    [[ $ratio = 0.* || $ratio = 1.00 ]] || misses+=("$project answers later than with Docker")
     [[ $unchanged = 0.* ]] || misses+=("the unchanged file of $project takes $unchanged s")
     checked "$project: Docker $docker s, Tepui $tepui s"
   done
