@@ -2,6 +2,7 @@
 
 use super::sets::{named, with_set};
 use super::*;
+use crate::definition::Awaited;
 
 const DB: &str = "/shop/db";
 
@@ -198,6 +199,18 @@ fn a_conversion_whose_definitions_have_become_invalid_says_why() {
     host.bench.fail_over();
     let text = host.result().text;
     assert!(text.contains("has limited them to 10 MiB"), "{text}");
+}
+
+#[test]
+fn a_conversion_whose_app_is_locked_by_a_deployment_says_what_to_do() {
+    let (mut host, source) = converting(Phase::Copying);
+    let mut api = app("/shop/api", 1);
+    api.lifecycle.depends_on.insert(path(DB), Awaited::Healthy);
+    host.bench.change(put(&api));
+    let text = host.result().text;
+    assert!(text.contains("Try again when that has ended"), "{text}");
+    host.play(6);
+    assert_eq!((host.ready(DB), host.on_disk(0)), (1, [source].into()));
 }
 
 #[test]
