@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
+use tepui_render::Table;
 
 /// Escapes `text` for use as one cell of a Markdown table.
 pub fn cell(text: &str) -> String {
@@ -27,17 +28,12 @@ pub fn kept(name: &str, found: &str) {
 /// Keeps the tested cases of an API in the data file `name`, as [`kept`] does. Returns the text for
 /// the API's page, which names the calls and events in the first column.
 pub fn kept_cases<const N: usize>(name: &str, columns: [&str; N], cases: &[[String; N]]) -> String {
-    let quoted = |cell: &String| {
-        let cell = cell.replace('`', "").replace('\n', " ");
-        format!("\"{}\"", cell.replace('"', "\"\""))
-    };
-    let mut lines = vec![columns.join(",")];
-    lines.extend(
-        cases
-            .iter()
-            .map(|case| case.each_ref().map(quoted).join(",")),
-    );
-    kept(&format!("{name}.csv"), &(lines.join("\n") + "\n"));
+    let plain = |cell: &String| cell.replace('`', "").replace('\n', " ");
+    let mut table = Table::new(&columns);
+    for case in cases {
+        table.row(case.each_ref().map(plain));
+    }
+    kept(&format!("{name}.csv"), &table.csv().replace("\r\n", "\n"));
 
     let words = cases.iter().flat_map(|case| case[0].split([' ', '`']));
     let calls: BTreeSet<String> = words
