@@ -108,6 +108,10 @@ impl Watchers {
     }
 
     fn of(cluster: &Cluster) -> Watchers {
+        // The first webhook is refused while a master does not answer.
+        for master in 0..cluster.masters.len() {
+            until("the master answers", || cluster.get(master, "/version"));
+        }
         let targets = Value::from_iter(cluster.masters.iter().map(|one| one.api.0.as_str()));
         let job = json!({ "static_configs": [{ "targets": targets }] });
         Watchers::start(job, &|words| cluster.says(0, words))
