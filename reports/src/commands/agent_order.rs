@@ -106,9 +106,11 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
 /// The name of a column, and its value in a run.
 type Column = (&'static str, fn(&Outcome) -> f64);
 
-const COLUMNS: [Column; 2] = [
+const COLUMNS: [Column; 4] = [
     ("failed launches, %", Outcome::failed_pct),
+    ("those of 2 GPUs or more, %", Outcome::failed_large_pct),
     ("fragments, %", |outcome| outcome.mean.frag_pct),
+    ("spread of shares, %", |outcome| outcome.mean.spread_pct),
 ];
 
 fn mean_at_highest_load(

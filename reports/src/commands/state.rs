@@ -99,9 +99,10 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     ));
     times(&large, &mut report);
     report.text(format!(
-        "Each agent costs the master {}, each scheduler {}, and each task {}. In Mesos 1.12.0 a \
-         task cost {}. With {} tasks, `GET /state` takes {} for {}. Mesos took {} for {} of \
-         completed tasks, and handled no other request meanwhile.",
+        "Each agent costs the master {}, each scheduler {}, and each task {}. The total above also \
+         includes the memory that the reads needed. In Mesos 1.12.0 a task cost {}. With {} \
+         tasks, `GET /state` takes {} for {}. Mesos took {} for {} of completed tasks, and handled \
+         no other request meanwhile.",
         bytes(large.bytes_per_agent as f64),
         bytes(large.bytes_per_scheduler as f64),
         bytes(large.bytes_per_task as f64),
@@ -143,7 +144,7 @@ fn times(measured: &Measured, report: &mut Report) {
         ),
     ];
     let slowest = pages.values().max_by(|a, b| a.p50_ms.total_cmp(&b.p50_ms));
-    rows.extend(slowest.map(|figures| ("the slowest page of the web UI", figures)));
+    rows.extend(slowest.map(|figures| ("the web UI's page with the worst median", figures)));
     let mut table = Table::new(&["request", "median", "p99"]);
     for (name, figures) in rows {
         table.row([name, &ms(figures.p50_ms), &ms(figures.p99_ms)]);

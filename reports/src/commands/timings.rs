@@ -37,8 +37,8 @@ const REASONS: &str = "A simulated launch takes a fixed 12 ms on its host, and e
     2 ms. Computation takes no simulated time, so a real launch is slower on a busy host, and can \
     be faster on an idle one without isolation, as here. In `crash` and `rolling_restart`, \
     connections break at once, and most of a failover is random waits: single ones can differ \
-    tenfold, and the medians by a quarter. The other faults wait for an election timeout of 0.9 to \
-    1.8 s.";
+    tenfold, so the medians vary from run to run too. The other faults wait for an election \
+    timeout of 0.9 to 1.8 s.";
 
 /// The flags of the `timings` report.
 #[derive(Args, Debug)]
