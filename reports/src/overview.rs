@@ -86,6 +86,7 @@ impl Figure {
 
 const NOMAD_EXEC: &str = "Nomad (`exec` driver, no image)";
 const NOMAD_DEFAULTS: &str = "Nomad (defaults)";
+const ETCD: &str = "etcd (through its API)";
 const CONTAINERS: &str = "1,000 command tasks, 64";
 const SHARED: &str = "1,000 tasks on a shared";
 const LOST_INIT: &str = "a lost host, `tepui init`";
@@ -103,7 +104,7 @@ const FIGURES: &[Figure] = &[
         "CPU time for that task",
         "launch-cost",
         "total",
-        "64 at a time",
+        "one at a time",
     ),
     figure("Start of an app's instance", "nomad", "start one", "Tepui").beside(&[other(
         NOMAD_EXEC,
@@ -195,13 +196,13 @@ const FIGURES: &[Figure] = &[
     .rate()
     .beside(&[other("Mesos", SHARED, "Mesos", "Mesos, shared executor")]),
     figure(
-        "Durable writes, 64 writers",
+        "Durable writes to the masters' log, 64 writers",
         "append",
         "64",
         "writes a second",
     )
     .rate()
-    .beside(&[other("etcd", "64", "etcd", "etcd, 64 writers")]),
+    .beside(&[other(ETCD, "64", "etcd", "etcd, beside the log alone")]),
     figure(
         "CPU time for an array of trivial jobs",
         "queue-cost",
@@ -280,7 +281,9 @@ impl Overview {
             String::from("# Tepui in figures"),
             String::from(
                 "Each figure links to its report, which has the method. The other systems do not \
-                 give the same guarantees or isolation, and the reports list the differences.",
+                 give the same guarantees or isolation, and the reports list the differences. \
+                 Mesos and etcd were measured once, on the same kind of host, and the others in \
+                 the same run as Tepui.",
             ),
             table.markdown(),
         ];
@@ -291,7 +294,7 @@ impl Overview {
         paragraphs.push(String::from("## Conditions"));
         paragraphs.push(format!(
             "The host: {}. Each report ends with its commit and its command, and \
-             [{file}]({file}) has its build, the host's load and the isolation of its tasks. \
+             [{file}]({file}) has its build and the host's load. \
              [The list of all reports](../README.md) says how to repeat them.",
             conditions::hosts(directory).join("; or "),
             file = conditions::FILE
@@ -422,7 +425,7 @@ mod tests {
         assert_eq!(ratios, [475.0, 2.0]);
         for row in [
             "| 20 ms | Mesos: 9.5 s |",
-            "| 8,000 a second | etcd: 4,000 a second |",
+            "| 8,000 a second | etcd (through its API): 4,000 a second |",
         ] {
             assert!(overview.text.contains(row), "{}", overview.text);
         }

@@ -79,12 +79,17 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
         "Three masters replicate a log over loopback, each with its own journal on the same disk. \
          A write has {} bytes, and completes when a quorum has it on disk. The disk alone takes {} \
          for one sync, and {} for two of three concurrent syncs, which a single writer cannot \
-         share with other writes. etcd 3.4 also had three nodes on one disk. The row for 64 \
-         writers has its best figure, from `etcdctl check perf` with the large load.",
+         share with other writes.",
         busiest.value_bytes,
         ms(measured.fdatasync.p50_ms),
         ms(measured.quorum_fdatasync.p50_ms)
     ));
+    report.method(
+        "This is the log alone: replicas and writers share one process, and no API or state \
+         handles the values. etcd 3.4 does more, because its figures are whole writes through its \
+         client. It was measured once, with three nodes on one disk of the same kind of host. The \
+         row for 64 writers has its best figure, from `etcdctl check perf` with the large load.",
+    );
     report.write(setup, "append")
 }
 

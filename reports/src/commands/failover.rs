@@ -109,9 +109,14 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     report.table(table(&measured));
     report.method(format!(
         "Three masters and {agents} agents run as real processes on one host. Times are \
-         medians, from the leader's last activity. Mesos 1.12.0 was measured after `kill -9`, \
-         with ZooKeeper's default session timeout of 10 s."
+         medians, from the signal. Mesos 1.12.0 was measured once on the same kind of host, after \
+         `kill -9`, with ZooKeeper's default session timeout of 10 s."
     ));
+    report.method(
+        "`kill -9` is the best case, because the host closes the leader's connections at once. \
+         After a hang, a power cut or a partition, the other masters first wait for a timeout: see \
+         [those times](simulator.md#simulated-and-real-timings).",
+    );
     let file = match how {
         How::Kill => "failover".to_owned(),
         How::Stop => format!("failover-{name}"),
