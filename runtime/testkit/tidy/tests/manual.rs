@@ -1,18 +1,20 @@
-//! Checks the structure of the manual: its links, its index, its tables and the README's length.
+//! Checks the structure of the manual: its links, its index, its tables and its length.
 
 use crate::none;
 use crate::source::{files, read, workspace};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+const ROOTS: [&str; 5] = ["README.md", "core", "sim", "runtime", "reports"];
 const INDEX: &str = "runtime/docs/README.md";
 const README_WORDS_MAX: usize = 900;
+const ALL_WORDS_MAX: usize = 210_000;
 
 /// A longer answer needs a heading, which readers can search for and link to.
 const CELL_WORDS_MAX: usize = 24;
 
 fn pages() -> Vec<String> {
-    files(&["README.md", "core", "sim", "runtime", "reports"], &["md"])
+    files(&ROOTS, &["md"])
         .into_iter()
         .filter(|path| !path.contains("node_modules") && !path.ends_with("/template.md"))
         .collect()
@@ -144,5 +146,24 @@ fn the_readme_is_short() {
     assert!(
         words <= README_WORDS_MAX,
         "the README has {words} words: move some to the manual"
+    );
+}
+
+#[test]
+fn all_pages_together_are_short() {
+    let mut paths = files(&ROOTS, &["md"]);
+    paths.retain(|path| !path.contains("node_modules"));
+    // `files` skips the frozen releases.
+    for release in std::fs::read_dir(workspace().join("runtime/tests/releases")).unwrap() {
+        for name in ["README.md", "SCHEDULERS.md"] {
+            let file = release.as_ref().unwrap().path().join(name);
+            paths.extend(file.exists().then(|| file.display().to_string()));
+        }
+    }
+    let words = |path: &String| read(path).split_whitespace().count();
+    let words: usize = paths.iter().map(words).sum();
+    assert!(
+        words <= ALL_WORDS_MAX,
+        "all Markdown files have {words} words, and the limit is {ALL_WORDS_MAX}: cut or merge pages"
     );
 }
