@@ -164,6 +164,6 @@ fn all_pages_together_are_short() {
     let words: usize = paths.iter().map(words).sum();
     assert!(
         words <= ALL_WORDS_MAX,
-        "all Markdown files have {words} words, and the limit is {ALL_WORDS_MAX}: cut or merge pages"
+        "the Markdown files have {words} words, more than {ALL_WORDS_MAX}: cut or merge pages"
     );
 }
