@@ -307,7 +307,7 @@ async fn send_to(
 fn user() -> Option<HeaderValue> {
     let names = ["SUDO_USER", "USER"].into_iter();
     let mut names = names.filter_map(|name| std::env::var(name).ok());
-    names.find_map(|name| HeaderValue::try_from(name).ok())
+    names.find_map(|name| HeaderValue::from_bytes(name.as_bytes()).ok())
 }
 
 /// Sends a request on a new connection, and returns the response without reading its body. If

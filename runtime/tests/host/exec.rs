@@ -368,6 +368,12 @@ fn programs_run_in_tasks_of_docker_engine() {
     terminal.types("exit 5\n", "exit 5\r\n");
     assert_eq!(running.0.wait().unwrap().code(), Some(5));
 
+    // In a terminal, output that looks like the header of one of the engine's frames is output.
+    let framed = r"read line; printf '\1\0\0\0\0\0\1\0framed'";
+    let mut running = terminal.start(&exec(&host, &["t", "--", "sh", "-c", framed]));
+    terminal.types("\n", "\x01\0\0\0\0\0\x01\0framed");
+    assert_eq!(running.0.wait().unwrap().code(), Some(0));
+
     // A program must not outlive its client. The duration is unique, so that the process can be
     // identified by its command line.
     let seconds = format!("99{}", std::process::id());

@@ -7,6 +7,7 @@
 //! This package is separate from the simulator so that the parser is optimised for size, not speed.
 
 mod apps;
+mod blank;
 mod cluster;
 mod entry;
 mod expect;
@@ -37,11 +38,12 @@ pub use cluster::{AgentGroup, Agents, Clocks, Cluster, Disks, Kind, Net, Release
 pub use entry::OCCURRENCES;
 pub use expect::{Always, AtMost, COUNTS, Core, Eventually, Expect, GOALS, Liveness, Within};
 pub use latency::Latency;
-pub use load::{Bad, complete, explain, load, parse};
+pub use load::{Bad, complete, load, parse};
 pub use masters::MastersStep;
 pub use operator::{
     MaintenanceWindow, OperationOptions, OperatorStep, QuotaStep, RebalanceMove, StartFirst,
 };
+pub use parser::{VALUES_MAX, YamlError, read_yaml};
 pub use partition::{Direction, Partition, Shape};
 pub use queue::{ExpectedSubmission, Submit};
 pub use random::{LIVES, REQUESTS, Random, Rate};

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::invariants::known_invariants;
 use crate::limits::{self, FILE_BYTES_MAX};
-use crate::parser;
+use crate::parser::{self, VALUES_MAX, YamlError, read_yaml};
 use std::fmt;
 use std::fs::File;
 use std::io::{self, Read};
@@ -98,10 +98,7 @@ pub fn parse(file: &str, text: &str) -> Result<Scenario, Bad> {
         line,
         message,
     };
-    let parsed = serde_saphyr::from_str_with_options(text, parser::options());
-    let scenario: Scenario = parsed.map_err(|error| {
-        let line = error.location().map(|at| at.line());
-        let message = explain(&error.without_snippet().to_string());
+    let scenario = read_yaml(text, VALUES_MAX).map_err(|YamlError { line, message }| {
         let written = line.and_then(|line| text.lines().nth(line.checked_sub(1)? as usize));
         bad(line, parser::advise(message, written.unwrap_or_default()))
     })?;
@@ -129,31 +126,6 @@ pub fn complete(file: &str, mut scenario: Scenario) -> Result<Scenario, Bad> {
         scenario.expect.eventually.get_or_insert(goals.into());
     }
     Ok(scenario)
-}
-
-/// Adds a suggestion to the parser's error message, if a key is misspelt or was removed.
-pub fn explain(message: &str) -> String {
-    // The line number is already in front of the message.
-    let message = match message.rfind(" at line ") {
-        Some(at) => &message[..at],
-        None => message,
-    };
-    let unknown = message.split('`').nth(1);
-    // Releases before 0.2.0 accepted this key.
-    if unknown == Some("same_framework_as") {
-        return "`same_framework_as` was removed: delete it. For several schedulers with one \
-                framework id, use the workload `replicated: { logic: NAME, instances: 2 }`"
-            .to_owned();
-    }
-    let known = message.split_once("expected one of ").map(|(_, list)| list);
-    let (Some(unknown), Some(known)) = (unknown, known) else {
-        return parser::plain(message);
-    };
-    let known = known.split(',').map(|word| word.trim_matches([' ', '`']));
-    match nearest(unknown, known) {
-        Some(near) => format!("{message}; did you mean '{near}'?"),
-        None => message.to_owned(),
-    }
 }
 
 fn check(scenario: &Scenario) -> Result<(), String> {

@@ -1,9 +1,21 @@
-//! Configures the limits of the YAML parser, and translates its errors for users.
+//! Reads the YAML of scenarios and of the planner, and translates the parser's errors for users.
 
-use serde_saphyr::Options;
+use crate::blank::BlankAsEmpty;
+use crate::suggest::nearest;
+use serde::de::DeserializeOwned;
+use serde_saphyr::{Options, with_deserializer_from_str_with_options};
 
-/// The maximum total of keys, values, lists and mappings.
-const VALUES_MAX: usize = 5_000_000;
+/// The maximum total of keys, values, lists and mappings in a scenario.
+pub const VALUES_MAX: usize = 5_000_000;
+
+/// Why YAML could not be read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct YamlError {
+    /// The line, if known.
+    pub line: Option<u64>,
+    /// What is wrong, and what to write instead.
+    pub message: String,
+}
 
 const WHOLE: &str = "a whole number from 0 on, without a unit";
 
@@ -81,23 +93,61 @@ pub(crate) fn advise(message: String, written: &str) -> String {
     }
 }
 
-pub(crate) fn options() -> Options {
+/// Reads one YAML document with at most `values_max` keys, values, lists and mappings.
+///
+/// # Errors
+/// If the text is not valid YAML, does not describe a `T`, or is over a limit.
+pub fn read_yaml<T: DeserializeOwned>(text: &str, values_max: usize) -> Result<T, YamlError> {
     let mut options = Options::default();
+    // Templates and other programs put quotes around numbers and booleans.
+    options.coerce_quoted_scalars = true;
+    options.with_snippet = false;
     if let Some(budget) = &mut options.budget {
-        budget.max_nodes = VALUES_MAX;
+        budget.max_nodes = values_max;
         // A list or a mapping produces two parser events: one for its start, and one for its end.
-        budget.max_events = 2 * VALUES_MAX + 10;
+        budget.max_events = 2 * values_max + 10;
     }
-    options
+    with_deserializer_from_str_with_options(text, options, |document| {
+        T::deserialize(BlankAsEmpty(document))
+    })
+    .map_err(|error| YamlError {
+        line: error.location().map(|at| at.line()),
+        message: explain(&error.to_string(), values_max),
+    })
+}
+
+/// Adds a suggestion to the parser's error message, if a key is misspelt or was removed.
+fn explain(message: &str, values_max: usize) -> String {
+    if message.contains("budget breached") || message.contains("alias replay") {
+        return format!(
+            "the file is over a limit: {values_max} values, 64 levels, or too many aliases"
+        );
+    }
+    // The line number is already in front of the message.
+    let message = match message.rfind(" at line ") {
+        Some(at) => &message[..at],
+        None => message,
+    };
+    let unknown = message.split('`').nth(1);
+    // Releases before 0.2.0 accepted this key.
+    if unknown == Some("same_framework_as") {
+        return "`same_framework_as` was removed: delete it. For several schedulers with one \
+                framework id, use the workload `replicated: { logic: NAME, instances: 2 }`"
+            .to_owned();
+    }
+    let known = message.split_once("expected one of ").map(|(_, list)| list);
+    let (Some(unknown), Some(known)) = (unknown, known) else {
+        return plain(message);
+    };
+    let known = known.split(',').map(|word| word.trim_matches([' ', '`']));
+    match nearest(unknown, known) {
+        Some(near) => format!("{message}; did you mean '{near}'?"),
+        None => message.to_owned(),
+    }
 }
 
 /// Replaces Rust type names and parser jargon in an error message.
 pub(crate) fn plain(message: &str) -> String {
-    if message.contains("budget breached") || message.contains("alias replay") {
-        return format!(
-            "the scenario is over a limit: {VALUES_MAX} values, 64 levels, or too many aliases"
-        );
-    }
     let mut text = message.to_owned();
     for (theirs, ours) in WORDS {
         text = text.replace(theirs, ours);
@@ -110,4 +160,72 @@ pub(crate) fn plain(message: &str) -> String {
         }
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Scenario;
+
+    fn read(text: &str) -> Result<String, YamlError> {
+        read_yaml::<Scenario>(text, 100).map(|scenario| format!("{scenario:?}"))
+    }
+
+    #[test]
+    fn a_list_or_mapping_without_a_value_is_empty() {
+        let text = "\
+cluster:
+  random_resources: LIST
+  network: MAP
+  master: MAP
+workload:
+- jobs: MAP
+- apps:
+    behave:
+      /web: MAP
+faults: LIST
+random: { crash: { per_minute: 1 } }
+expect:
+  serving: MAP
+  at_most: MAP
+";
+        let empty = read(&text.replace("LIST", "[]").replace("MAP", "{}")).unwrap();
+        for blank in ["", "# - crash: leader", "~", "null"] {
+            let text = text.replace("LIST", blank).replace("MAP", blank);
+            assert_eq!(read(&text).as_ref(), Ok(&empty), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_blank_does_not_stand_in_for_a_required_value() {
+        for (text, wanted) in [
+            ("cluster:\n  resources:\n", "a value is missing"),
+            ("cluster:\n  masters:\n", "a whole number"),
+            ("workload:\n- service:\n", "missing field `instances`"),
+        ] {
+            let error = read(text).unwrap_err();
+            assert!(error.message.contains(wanted), "{error:?}");
+            assert_eq!(error.line, Some(2), "{error:?}");
+        }
+    }
+
+    #[test]
+    fn quotes_around_a_number_or_a_boolean_change_nothing() {
+        let text = "seed: '7'\nliveness: { heal: 'false' }\nrandom: { rot: { per_minute: '0.5' } }";
+        assert_eq!(read(text).unwrap(), read(&text.replace('\'', "")).unwrap());
+    }
+
+    #[test]
+    fn many_comments_in_a_row_are_read() {
+        let comments = "# - { at: 1s, crash: leader }\n".repeat(2_000);
+        let faults = "- { at: 2s, crash: leader }";
+        let commented = read(&format!("faults:\n{comments}{faults}")).unwrap();
+        assert_eq!(commented, read(&format!("faults:\n{faults}")).unwrap());
+    }
+
+    #[test]
+    fn the_error_for_too_many_values_names_their_limit() {
+        let error = read(&format!("expect: {{ probes: [{}] }}", "a, ".repeat(100))).unwrap_err();
+        assert!(error.message.contains("limit: 100 values"), "{error:?}");
+    }
 }

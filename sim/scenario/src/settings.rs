@@ -174,7 +174,7 @@ mod tests {
     use tepui_core::agent::Config;
 
     fn change(yaml: &str) -> Result<Config, BadSetting> {
-        apply(&Config::default(), &serde_saphyr::from_str(yaml).unwrap())
+        apply(&Config::default(), &crate::read_yaml(yaml, 100).unwrap())
     }
 
     #[test]

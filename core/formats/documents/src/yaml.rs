@@ -7,7 +7,7 @@
 use crate::keys::{Kind, Type};
 use crate::located::MergeTag;
 use crate::{SyntaxError, quoted, start};
-use granit_parser::{Event, Marker, Parser, ScalarStyle, ScanError};
+use granit_parser::{Event, Marker, Parser, ScanError};
 use serde_json::{Map, Value};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -177,14 +177,13 @@ impl<'a> Tree<'a> {
                 return Err(error(span.tag_start().unwrap_or(span.start), why));
             }
             let before = rest;
-            if matches!(event, Event::Scalar(..) | Event::Alias(_)) {
+            if matches!(event, Event::Scalar { .. } | Event::Alias { .. }) {
                 let after = span.end.byte_offset().and_then(|at| text.get(at..));
                 rest = after.unwrap_or(":");
             }
             let node = match event {
-                // The parser reports a missing value as `~`.
-                Event::Scalar(value, ScalarStyle::Plain, ..) if is_text.is_none() => {
-                    let is_missing = value == "~" && span.slice(text) != Some("~");
+                Event::Scalar { value, style, .. } if style.is_plain() && is_text.is_none() => {
+                    let is_missing = style.is_omitted();
                     let parent = open.last().map(|parent| &nodes[*parent]);
                     // In `{A: a,b}`, YAML reads `b` as another key, and not as part of the value.
                     if let Some((Node::Object(children), _)) = parent
@@ -197,14 +196,14 @@ impl<'a> Tree<'a> {
                     }
                     Some(Node::Plain(if is_missing { "".into() } else { value }))
                 }
-                Event::Scalar(value, ..) => Some(Node::Quoted(value)),
-                Event::SequenceStart(..) => Some(Node::List(Vec::new())),
-                Event::MappingStart(..) => Some(Node::Object(Vec::new())),
-                Event::SequenceEnd | Event::MappingEnd => {
+                Event::Scalar { value, .. } => Some(Node::Quoted(value)),
+                Event::SequenceStart { .. } => Some(Node::List(Vec::new())),
+                Event::MappingStart { .. } => Some(Node::Object(Vec::new())),
+                Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
                     open.pop();
                     continue;
                 }
-                Event::Alias(_) | Event::UnresolvedAlias(_) => None,
+                Event::Alias { .. } | Event::UnresolvedAlias { .. } => None,
                 _ => continue,
             };
             let child = match &node {

@@ -6,9 +6,9 @@ use crate::health::{self, Health};
 use crate::podman::with_known_states;
 use crate::witness::{PresentConnection, keep_connected};
 use bollard::errors::Error as ClientError;
-use bollard::models::ContainerInspectResponse;
-use bollard::query_parameters::RemoveContainerOptions;
-use bollard::{API_DEFAULT_VERSION, BollardRequest, ClientVersion, Docker};
+use bollard::models::{ContainerInspectResponse, ImageInspect};
+use bollard::query_parameters::{InspectImageOptions, RemoveContainerOptions};
+use bollard::{API_DEFAULT_VERSION, Docker};
 use parking_lot::Mutex;
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -177,8 +177,6 @@ impl Engine {
         let socket = self.shared.socket.to_string_lossy();
         let client = Docker::connect_with_unix(&socket, unlimited, API_DEFAULT_VERSION)?;
         let client = client.negotiate_version().await?;
-        let version = client.client_version();
-        let client = client.with_request_modifier(move |request| with_version(request, version));
         *self.shared.client.lock() = Some(client.clone());
         Ok(client)
     }
@@ -236,6 +234,16 @@ impl Engine {
         .await
     }
 
+    /// The engine's description of an image.
+    pub(crate) async fn inspect_image(&self, name: &str) -> Result<ImageInspect, Error> {
+        self.call("inspect an image", async |client| {
+            client
+                .inspect_image(name, None::<InspectImageOptions>)
+                .await
+        })
+        .await
+    }
+
     /// Kills a container if it is running, and removes it with its anonymous volumes. Succeeds if
     /// the container does not exist.
     pub(crate) async fn remove_named(&self, name: &str) -> Result<(), Error> {
@@ -256,21 +264,6 @@ impl Engine {
             removed => removed,
         }
     }
-}
-
-/// Prefixes a request's path with the negotiated API version, which the client library fails to do.
-/// Without it, the engine responds in its newest version.
-fn with_version(mut request: BollardRequest, version: ClientVersion) -> BollardRequest {
-    let uri = request.uri();
-    let prefix = format!("/v{version}");
-    if let (Some(scheme), Some(host), Some(target)) =
-        (uri.scheme(), uri.authority(), uri.path_and_query())
-        && !target.path().starts_with(&prefix)
-        && let Ok(uri) = format!("{scheme}://{host}{prefix}{target}").parse()
-    {
-        *request.uri_mut() = uri;
-    }
-    request
 }
 
 impl fmt::Debug for Engine {

@@ -119,7 +119,10 @@ impl Running {
 /// output until its program exits.
 async fn finish(engine: &Engine, id: &str) -> Result<Executed, Error> {
     let started = engine.call(ACTION, async |client| {
-        client.start_exec(id, None::<StartExecOptions>).await
+        // Without options, the library would first ask whether the program has a terminal.
+        client
+            .start_exec(id, Some(StartExecOptions::default()))
+            .await
     });
     let mut output = Vec::new();
     if let StartExecResults::Attached {

@@ -51,9 +51,7 @@ impl Engine {
     pub(crate) async fn choose_init(&self, body: &mut ContainerCreateBody) {
         let mut image = None;
         if let (None, Some(name)) = (&body.entrypoint, &body.image) {
-            let found = self.call("look at an image", async |client| {
-                client.inspect_image(name).await
-            });
+            let found = self.inspect_image(name);
             // Ignore an error here. If the image is missing, creating the container fails with a
             // better message.
             image = found.await.ok().and_then(|found| found.config);

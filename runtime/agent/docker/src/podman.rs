@@ -22,14 +22,10 @@ pub(crate) fn with_known_states<T: DeserializeOwned>(
 }
 
 fn rename(container: &mut Value, path: &str) {
-    let Some(Value::String(state)) = container.pointer_mut(path) else {
-        return;
-    };
-    match state.as_str() {
-        "configured" | "initialized" => *state = String::from("created"),
-        // The container has exited, but Podman has not cleaned it up yet.
-        "stopped" => *state = String::from("exited"),
-        _ => {}
+    if let Some(Value::String(state)) = container.pointer_mut(path)
+        && matches!(state.as_str(), "configured" | "initialized")
+    {
+        *state = String::from("created");
     }
 }
 
@@ -48,8 +44,8 @@ mod tests {
 
     #[test]
     fn states_of_podman_get_the_names_of_docker() {
-        let one: ContainerInspectResponse = read(r#"{"State": {"Status": "stopped"}}"#).unwrap();
-        assert_eq!(one.state.unwrap().status.unwrap().to_string(), "exited");
+        let one: ContainerInspectResponse = read(r#"{"State": {"Status": "configured"}}"#).unwrap();
+        assert_eq!(one.state.unwrap().status.unwrap().to_string(), "created");
         let list: Vec<ContainerSummary> = read(r#"[{"State": "initialized"}]"#).unwrap();
         assert_eq!(list[0].state.unwrap().to_string(), "created");
         assert!(read::<ContainerInspectResponse>("hello").is_err());

@@ -72,9 +72,7 @@ impl Engine {
     /// Removes the container's default variables for which its image has a value.
     async fn prefer_variables_of_image(&self, container: &mut Container) {
         let name = &container.image;
-        let found = self.call("look at an image", async |client| {
-            client.inspect_image(name).await
-        });
+        let found = self.inspect_image(name);
         // If the image is missing, creating the container fails with a better message.
         let config = found.await.ok().and_then(|found| found.config);
         let of_image = config.and_then(|config| config.env).unwrap_or_default();

@@ -6,7 +6,7 @@ use crate::error::Error;
 use crate::exec::{Program, inspect};
 use crate::process::Process;
 use crate::running::Running;
-use crate::upgrade::{Streams, start};
+use crate::streams::{Streams, start};
 use bollard::models::ExecConfig;
 use bollard::query_parameters::ResizeExecOptions;
 use std::fmt;

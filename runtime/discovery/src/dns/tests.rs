@@ -79,6 +79,7 @@ fn query(name: &str, kind: TYPE, udp_bytes: Option<u16>) -> Vec<u8> {
         opt_codes: Vec::new(),
         udp_packet_size,
         version: 0,
+        flags: 0,
     });
     packet.build_bytes_vec().unwrap()
 }

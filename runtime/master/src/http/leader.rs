@@ -74,9 +74,27 @@ pub fn to_leader(leader: Option<&MasterInfo>, path_and_query: &str) -> Response 
     match leader {
         Some(leader) => {
             let location = format!("//{}{path_and_query}", leader.address);
-            let headers = [(header::LOCATION, location)];
+            // As bytes, because clients such as curl send a query in UTF-8 without encoding it.
+            let headers = [(header::LOCATION, location.into_bytes())];
             (StatusCode::TEMPORARY_REDIRECT, headers).into_response()
         }
         None => (StatusCode::SERVICE_UNAVAILABLE, "No leader elected").into_response(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tepui_core::ids::MasterId;
+
+    #[test]
+    fn a_query_that_is_not_ascii_is_redirected() {
+        let leader = MasterInfo {
+            id: MasterId(1),
+            address: String::from("a:5050"),
+        };
+        let answer = to_leader(Some(&leader), "/tasks?name=é");
+        assert_eq!(answer.status(), StatusCode::TEMPORARY_REDIRECT);
+        assert_eq!(answer.headers()[header::LOCATION], "//a:5050/tasks?name=é");
     }
 }

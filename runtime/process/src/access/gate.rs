@@ -443,7 +443,9 @@ impl Gate {
             && head.method == Method::GET
             && let Some(location) = location
         {
-            return (StatusCode::FOUND, [(header::LOCATION, location)]).into_response();
+            // As bytes, because a request's path need not be ASCII.
+            let headers = [(header::LOCATION, location.into_bytes())];
+            return (StatusCode::FOUND, headers).into_response();
         }
         let headers = response.headers_mut();
         headers.extend(ca_pin_header());

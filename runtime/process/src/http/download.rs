@@ -68,7 +68,9 @@ pub fn stream(source: Source, bytes: u64, name: &str) -> Response {
     let headers = answer.headers_mut();
     let kind = HeaderValue::from_static("application/octet-stream");
     headers.insert(header::CONTENT_TYPE, kind);
-    if let Ok(value) = HeaderValue::from_str(&format!("attachment; filename={name}")) {
+    // As bytes, because a header that is made from a string must be ASCII.
+    let disposition = format!("attachment; filename={name}").into_bytes();
+    if let Ok(value) = HeaderValue::try_from(disposition) {
         headers.insert(header::CONTENT_DISPOSITION, value);
     }
     answer
@@ -149,6 +151,13 @@ mod tests {
         let mut file = tempfile::tempfile().unwrap();
         file.write_all(bytes).unwrap();
         file
+    }
+
+    #[tokio::test]
+    async fn a_download_keeps_a_name_that_is_not_ascii() {
+        let answer = answer(file(b""), 0, "résumé.pdf").unwrap();
+        let named = &answer.headers()[header::CONTENT_DISPOSITION];
+        assert_eq!(named, "attachment; filename=résumé.pdf");
     }
 
     #[tokio::test]

@@ -169,7 +169,7 @@ pub fn shrink(
 }
 
 fn read(text: &str) -> Result<Value, String> {
-    serde_saphyr::from_str(text).map_err(|error| error.without_snippet().to_string())
+    tepui_scenario::read_yaml(text, tepui_scenario::VALUES_MAX).map_err(|error| error.message)
 }
 
 impl Shrinker<'_> {

@@ -115,11 +115,7 @@ mod tests {
         let long = json!({ "cmd": "x".repeat(120), "env": { "1": odd, "b": {} }, "c": [] });
         let value = json!({ "workload": [{ "apps": [[long], long] }], "faults": [], "seed": 3 });
         let text = write(&value);
-        assert_eq!(
-            serde_saphyr::from_str::<Value>(&text).unwrap(),
-            value,
-            "{text}"
-        );
+        assert_eq!(super::super::read(&text).unwrap(), value, "{text}");
         assert!(
             text.starts_with("seed: 3\nworkload:\n  - apps:\n"),
             "{text}"

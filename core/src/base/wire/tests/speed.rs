@@ -123,7 +123,7 @@ fn race<A, B>(mut ours: impl FnMut() -> A, mut theirs: impl FnMut() -> B) -> [Du
 }
 
 fn compare<T: Serialize + DeserializeOwned>(name: &str, value: &T) {
-    let other = || postcard::to_extend(value, Vec::new()).unwrap();
+    let other = || postcard::to_vec(value).unwrap();
     let bytes = wire::encode(value);
     let others = other();
     eprintln!("{name}: {} bytes, postcard {}", bytes.len(), others.len());

@@ -95,10 +95,7 @@ impl Engine {
     }
 
     async fn has_image(&self, image: &str) -> Result<bool, Error> {
-        let found = self.call("look for an image", async |client| {
-            client.inspect_image(image).await
-        });
-        match found.await {
+        match self.inspect_image(image).await {
             Ok(_) => Ok(true),
             Err(error) if error.is_missing() => Ok(false),
             Err(error) => Err(error),

@@ -7,9 +7,9 @@
 
 use super::device::Device;
 use super::device_code::object_file;
+use aya::Ebpf;
 use aya::maps::MapData;
 use aya::programs::{CgroupAttachMode, CgroupDevice};
-use aya::{Ebpf, EbpfLoader};
 use rustix::mount::{MountFlags, mount};
 use rustix::process::{PidfdFlags, PidfdGetfdFlags, getpid, pidfd_getfd, pidfd_open};
 use std::collections::BTreeMap;
@@ -42,8 +42,7 @@ pub struct DevicePrograms {
 
 impl DevicePrograms {
     /// Prepares the directory `name` for pins in the `bpf` file system. `mounts` is the content of
-    /// `/proc/self/mountinfo`. Takes about 50 ms, because the BPF library first probes the kernel's
-    /// features.
+    /// `/proc/self/mountinfo`.
     ///
     /// # Errors
     /// If the kernel does not support BPF device programs, or this process may not use them.
@@ -176,10 +175,7 @@ fn load(devices: &[Device]) -> Result<Ebpf, String> {
         format!("cannot load a program that restricts devices: {reason}")
     };
     let object = object_file(devices).map_err(|error| failed(&error))?;
-    let mut loaded = EbpfLoader::new()
-        .btf(None)
-        .load(&object)
-        .map_err(|error| failed(&error))?;
+    let mut loaded = Ebpf::load(&object).map_err(|error| failed(&error))?;
     program_in(&mut loaded)?
         .load()
         .map_err(|error| failed(&error))?;

@@ -114,7 +114,7 @@ impl Waiting {
     pub fn send(self, spec: &ContainerSpec, stdin: Option<OwnedFd>) -> Result<Report, Error> {
         spec.check()?;
         let record =
-            postcard::to_allocvec(spec).map_err(Error::host("encode the container's record"))?;
+            postcard::to_vec(spec).map_err(Error::host("encode the container's record"))?;
         let stdin = match stdin {
             Some(stdin) => stdin,
             None => File::open("/dev/null")

@@ -167,7 +167,7 @@ impl Program {
             .iter()
             .map(|terminal| terminal.program_end.as_fd())
             .collect();
-        let order = postcard::to_allocvec(&Order { account }).cannot("encode an order")?;
+        let order = postcard::to_vec(&Order { account }).cannot("encode an order")?;
         // If sending fails, the starter process has exited and has already reported the reason, so
         // return an empty error message.
         send(&self.line, &[0], &program_end).map_err(|_| String::new())?;

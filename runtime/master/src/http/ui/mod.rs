@@ -458,7 +458,7 @@ async fn without_leader(master: &MasterHttp, asked: &UiRequest) -> Response {
 fn sent(response: tepui_api::Response) -> Response {
     let mut answer = Response::builder().status(response.status);
     for (name, value) in &response.headers {
-        answer = answer.header(*name, &**value);
+        answer = answer.header(*name, value.as_bytes());
     }
     let body = match response.body {
         Cow::Borrowed(bytes) => Body::from(bytes),

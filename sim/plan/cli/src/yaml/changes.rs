@@ -25,7 +25,7 @@ struct Written {
 /// If the file is not valid YAML, or a value is invalid.
 pub fn read_changes(path: &str, text: &str) -> Result<Changes, PlanError> {
     let bad = |why: String| PlanError::Mismatch(format!("{path}: {why}"));
-    let written: Written = serde_saphyr::from_str(text).map_err(|error| bad(error.to_string()))?;
+    let written: Written = super::parse_file(path, text)?;
     fn all<T: FromStr<Err = String>>(key: &str, list: &[String]) -> Result<Vec<T>, String> {
         let parsed: Result<Vec<T>, String> = list.iter().map(|text| text.parse()).collect();
         parsed.map_err(|why| format!("{key}: {why}"))

@@ -30,6 +30,7 @@
 //! The machines of a group with a count are called `name-1`, `name-2` and so on. Without a count,
 //! there is one machine called `name`.
 
+use super::parse_file;
 use serde::Deserialize;
 use serde_saphyr::Spanned;
 use std::collections::BTreeMap;
@@ -136,14 +137,6 @@ pub(super) fn parse_release(file: &str, text: &str) -> Result<Vec<Wanted>, PlanE
 pub fn parse(file: &str, text: &str, policy: Policy) -> Result<Given, PlanError> {
     let parsed: File = parse_file(file, text)?;
     build(&parsed, policy).map_err(|wrong| wrong_line(file, wrong))
-}
-
-fn parse_file<T: serde::de::DeserializeOwned>(file: &str, text: &str) -> Result<T, PlanError> {
-    serde_saphyr::from_str(text).map_err(|error| {
-        let line = error.location().map_or(1, |at| at.line() as usize);
-        let problem = tepui_scenario::explain(&error.without_snippet().to_string());
-        wrong_line(file, (line, problem))
-    })
 }
 
 fn wrong_line(file: &str, (line, problem): Wrong) -> PlanError {

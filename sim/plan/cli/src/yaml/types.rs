@@ -164,11 +164,10 @@ fn written(
     text: &str,
     models: &mut ModelNames,
 ) -> Result<Vec<MachineType>, PlanError> {
-    let file = serde_saphyr::from_str::<TypesFile>(text);
-    let entries = file.map_err(|error| wrong(path, &error.to_string()))?.types;
+    let file: TypesFile = super::parse_file(&path.display().to_string(), text)?;
     let mut names = BTreeSet::new();
     let mut types = Vec::new();
-    for entry in entries {
+    for entry in file.types {
         let problem = |text: &str| wrong(path, &format!("type '{}': {text}", entry.name));
         if entry.name.is_empty() || !names.insert(entry.name.clone()) {
             return Err(problem("each type must have a unique name"));
