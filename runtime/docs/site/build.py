@@ -25,7 +25,7 @@ DOCS = HERE.parent
 CHECKOUT = DOCS.parent.parent
 INDEX = DOCS / "README.md"
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", CHECKOUT / "target"))
-MDBOOK_VERSION = "0.5.2"
+MDBOOK_VERSION = "0.5.4"
 
 LINK = re.compile(r"\[((?:[^][]|\[[^][]*\])*)\]\(([^()\s]+)\)")
 FENCED = re.compile(r"(^ *```.*?^ *```$)", re.DOTALL | re.MULTILINE)

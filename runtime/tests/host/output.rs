@@ -7,7 +7,7 @@ use super::images::image;
 use super::installed::Registry;
 use super::{Host, RESOURCES, sandboxes};
 use crate::support::framework::{Framework, amount, default_executor, little, task};
-use crate::support::needs::{available, is_root};
+use crate::support::needs::{available, has_node, is_root};
 use crate::support::{http_get, http_json, tepui, until};
 use serde_json::{Value, json};
 use std::fs::{self, File};
@@ -186,7 +186,7 @@ fn readers_are_told(host: &Host, framework: &Framework, writer: &Writer) {
 
 #[test]
 fn the_web_ui_follows_and_shows_what_it_has_missed() {
-    if !available(&["node"]) {
+    if !has_node() {
         return;
     }
     let mut host = Host::start(&[]);

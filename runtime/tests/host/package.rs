@@ -1,7 +1,7 @@
 //! Tests Tepui's packages, from installation to removal, on hosts with a real systemd.
 
 use crate::support::needs::{again, available, is_root};
-use crate::support::{binary, until};
+use crate::support::{binary, libmesos, until};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -17,8 +17,7 @@ const UNITS: &str = "for pid in $(systemctl show -P MainPID 'tepui-*.service'); 
 
 fn release(out: &Path, flags: &str) -> Command {
     let mut command = release_of_binary(out, flags);
-    let library = binary().with_file_name("deps").join("libmesos.so");
-    command.arg("--library").arg(library);
+    command.arg("--library").arg(libmesos());
     command
 }
 

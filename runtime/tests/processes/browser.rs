@@ -2,7 +2,7 @@
 
 use crate::support::cluster::{Cluster, free_address};
 use crate::support::framework::{Framework, amount, task};
-use crate::support::needs::available;
+use crate::support::needs::{available, has_node};
 use crate::support::until;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
@@ -22,7 +22,7 @@ pub fn scripts() -> PathBuf {
 /// Whether the host has a browser and its driver. If not, the test is skipped.
 pub fn has_browser() -> bool {
     let is_whole = Command::new("chromium").arg("--version").output().is_ok();
-    if !available(&["node"]) || !is_whole && !available(&["chromium-headless-shell"]) {
+    if !has_node() || !is_whole && !available(&["chromium-headless-shell"]) {
         return false;
     }
     let has_driver = scripts().join("node_modules").is_dir();

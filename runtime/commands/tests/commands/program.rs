@@ -174,8 +174,7 @@ fn hostile_names_are_not_completed() {
 /// The path of the `offline` example, which is built together with the tests.
 fn program() -> PathBuf {
     let test = std::env::current_exe().expect("the path of this test");
-    let target = test.ancestors().nth(2).expect("the directory of the build");
-    target.join("examples/offline")
+    tepui_check::build_directory(&test).join("examples/offline")
 }
 
 #[test]

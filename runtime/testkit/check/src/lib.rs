@@ -14,6 +14,17 @@ pub const SKIPPED: &str = "SKIPPED ";
 /// is relative to the workspace.
 const ALLOWED: &str = ".ci/allowed-skips";
 
+/// The directory with the finished programs of a build, such as `target/debug`, given the path of
+/// one of its test programs.
+///
+/// # Panics
+/// If the program is not where Cargo has built it: in `build/PACKAGE/HASH/out` of that directory.
+#[must_use]
+pub fn build_directory(test_program: &Path) -> &Path {
+    let directory = test_program.ancestors().nth(5);
+    directory.expect("a test program is in Cargo's build directory")
+}
+
 /// Reports that the calling test, or a part of it, cannot run. The reason says what is missing.
 ///
 /// # Panics

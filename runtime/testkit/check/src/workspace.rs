@@ -192,7 +192,7 @@ impl Program {
     /// Returns the path of the file `name` in this program's build directory, such as
     /// `target/debug`.
     pub fn beside(&self, name: &str) -> PathBuf {
-        directory_of(&self.path).with_file_name(name)
+        tepui_check::build_directory(&self.path).join(name)
     }
 }
 

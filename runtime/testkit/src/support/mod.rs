@@ -26,16 +26,20 @@ pub fn free_ports(count: usize) -> Vec<u16> {
 
 /// The path of the binary under test. Cargo builds it for the tests of the package `tepui`.
 pub fn binary() -> PathBuf {
-    // Older versions of Cargo set CARGO_BIN_EXE_tepui only at compile time, so fall back to the
-    // path relative to the test program.
-    let beside = || {
-        std::env::current_exe()
-            .unwrap()
-            .parent()
-            .unwrap()
-            .with_file_name("tepui")
-    };
+    // Only `cargo test` sets the variable, and only for that package.
+    let beside = || tepui_check::build_directory(&std::env::current_exe().unwrap()).join("tepui");
     std::env::var_os("CARGO_BIN_EXE_tepui").map_or_else(beside, PathBuf::from)
+}
+
+/// The `libmesos.so` under test. Cargo builds it as a dependency of the tests of the package
+/// `tepui`, in one directory for each set of features and flags. The newest has the current source.
+pub fn libmesos() -> PathBuf {
+    let builds = std::fs::read_dir(binary().with_file_name("build/tepui-libmesos")).unwrap();
+    builds
+        .map(|build| build.unwrap().path().join("out/libmesos.so"))
+        .filter(|library| library.exists())
+        .max_by_key(|library| library.metadata().unwrap().modified().unwrap())
+        .expect("Cargo has built libmesos.so")
 }
 
 /// The state directory that masters and agents use in tests, instead of the host's real one.

@@ -32,6 +32,18 @@ pub fn available(programs: &[&str]) -> bool {
     missing.is_none()
 }
 
+/// Whether Node.js is installed, in a version that the scripts of the tests support.
+#[must_use]
+pub fn has_node() -> bool {
+    let check = "process.exit(parseInt(process.versions.node) < 26 ? 1 : 0)";
+    let checked = Command::new("node").args(["--eval", check]).status();
+    let is_supported = checked.is_ok_and(|status| status.success());
+    if !is_supported {
+        skip("needs Node.js 26 or newer");
+    }
+    is_supported
+}
+
 /// A Python that can import `module`, from `TEPUI_ACCEPT_VENV` or from `accept-venv` in the build's
 /// target directory.
 pub fn python_with(module: &str) -> Option<Command> {

@@ -8,12 +8,7 @@ mod others;
 mod spark;
 
 use std::path::{Path, PathBuf};
-use tepui_testkit::support::binary;
-
-/// The `libmesos.so` under test. Cargo builds it as a dependency of these tests.
-fn library() -> PathBuf {
-    binary().with_file_name("deps").join("libmesos.so")
-}
+use tepui_testkit::support::{binary, libmesos};
 
 /// The path of a test tool that the script `installer` installs. If it is missing, the test is
 /// skipped.

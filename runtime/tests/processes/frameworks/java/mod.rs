@@ -3,7 +3,7 @@
 mod failures;
 mod puppet;
 
-use super::library;
+use super::libmesos;
 use crate::support::cluster::Cluster;
 use crate::support::{nothing_left, until};
 use puppet::{Java, Puppet};
@@ -14,7 +14,7 @@ use std::path::PathBuf;
 /// executors.
 fn cluster(masters: usize, flags: &[&str]) -> Cluster {
     let mut cluster = Cluster::with_masters(masters, &[]);
-    let library = format!("--libmesos={}", library().display());
+    let library = format!("--libmesos={}", libmesos().display());
     cluster.add_agent(&[flags, &[&library]].concat());
     cluster
 }
@@ -219,7 +219,7 @@ fn the_library_needs_only_the_c_library() {
         return;
     }
     let mut readelf = std::process::Command::new("readelf");
-    let output = readelf.arg("-d").arg(library()).output().unwrap();
+    let output = readelf.arg("-d").arg(libmesos()).output().unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
     let needed: Vec<&str> = text
         .lines()

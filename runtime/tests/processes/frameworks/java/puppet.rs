@@ -1,7 +1,7 @@
 //! Runs `Puppet.java` and `Worker.java` against Tepui's libmesos, with the JVM's JNI checks
 //! (`-Xcheck:jni`) enabled.
 
-use super::super::{fixture, library, spark_home};
+use super::super::{fixture, libmesos, spark_home};
 use crate::support::needs::available;
 use crate::support::{binary, until};
 use std::fs::{self, File};
@@ -81,7 +81,7 @@ impl Java {
         }
         command.args(["-cp", &self.class_path, "Puppet", master]);
         command
-            .env("MESOS_NATIVE_JAVA_LIBRARY", library())
+            .env("MESOS_NATIVE_JAVA_LIBRARY", libmesos())
             .current_dir(directory);
         command
             .stdout(File::create(&out).unwrap())

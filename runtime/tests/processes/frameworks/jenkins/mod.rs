@@ -3,7 +3,7 @@
 
 mod second;
 
-use super::{fixture, library, spark_home};
+use super::{fixture, libmesos, spark_home};
 use crate::support::cluster::Cluster;
 use crate::support::needs::available;
 use crate::support::secure::SecureCluster;
@@ -46,7 +46,7 @@ fn secure_cluster() -> (SecureCluster, String) {
 /// Builds the `java` command that runs `Plugin.java`, with all its arguments except the secret.
 fn first_generation(spark: &Path, master: &str) -> Command {
     let mut java = Command::new("java");
-    java.env("MESOS_NATIVE_JAVA_LIBRARY", library());
+    java.env("MESOS_NATIVE_JAVA_LIBRARY", libmesos());
     java.args(["-Xcheck:jni", "-XX:TieredStopAtLevel=1", "-cp"]);
     java.arg(spark.join("jars/mesos-1.4.3-shaded-protobuf.jar"));
     java.arg(fixture("jenkins/Plugin.java"));

@@ -6,7 +6,7 @@
 //! cargo tests -p tepui frameworks::others -- --ignored --test-threads=1
 //! ```
 
-use super::{fixture, library, spark_home, tool};
+use super::{fixture, libmesos, spark_home, tool};
 use crate::support::cluster::Cluster;
 use crate::support::needs::{again, available, is_root};
 use crate::support::{Running, http_json, until};
@@ -93,7 +93,7 @@ fn flink_runs_a_query_in_task_managers() {
     let hadoop = std::env::join_paths(hadoop).unwrap();
     let script = |name: &str| {
         let mut command = Command::new(flink.join("home/bin").join(name));
-        command.env("MESOS_NATIVE_JAVA_LIBRARY", library());
+        command.env("MESOS_NATIVE_JAVA_LIBRARY", libmesos());
         command.env("HADOOP_CLASSPATH", &hadoop);
         command.env("FLINK_CONF_DIR", &conf);
         for name in ["FLINK_LOG_DIR", "HOME"] {

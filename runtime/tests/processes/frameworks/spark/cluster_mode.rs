@@ -1,7 +1,7 @@
 //! Spark's dispatcher launches each driver as a task, which subscribes as a second framework.
 #![cfg(feature = "zookeeper")]
 
-use super::{LOOPBACK, Spark, assert_sums, fixture, library, until_logged};
+use super::{LOOPBACK, Spark, assert_sums, fixture, libmesos, until_logged};
 use crate::support::cluster::Cluster;
 use crate::support::needs::is_root;
 use crate::support::secure::SecureCluster;
@@ -90,7 +90,7 @@ fn the_dispatcher_reports_kills_and_supervises_drivers() {
     );
     let url = format!("zk://127.0.0.1:{}/mesos", zookeeper.port);
     cluster.start_masters(&[&format!("--zk={url}")]);
-    cluster.add_agent(&[LOOPBACK, &format!("--libmesos={}", library().display())]);
+    cluster.add_agent(&[LOOPBACK, &format!("--libmesos={}", libmesos().display())]);
     let dispatcher = Dispatcher::start(&spark, &url, "");
     let only_the_dispatcher_is_left = || {
         let is_idle = |state: &serde_json::Value| {
@@ -128,7 +128,7 @@ fn a_principal_of_a_secure_cluster_uses_both_modes_with_its_token() {
     if !is_root() {
         return;
     }
-    let library = format!("--set=agent.libmesos={}", library().display());
+    let library = format!("--set=agent.libmesos={}", libmesos().display());
     let cluster = SecureCluster::start(&["--set=agent.task_users=root", &library]);
     let Some(spark) = Spark::find(cluster.directory()) else {
         return;

@@ -6,7 +6,7 @@ mod client_mode;
 mod cluster_mode;
 mod faults;
 
-use super::{fixture, library, spark_home};
+use super::{fixture, libmesos, spark_home};
 use crate::support::cluster::Cluster;
 use crate::support::needs::available;
 use crate::support::{Running, until};
@@ -41,7 +41,7 @@ impl Spark {
         command.env("SPARK_HOME", &self.home);
         command.env("SPARK_CONF_DIR", fixture("spark/conf"));
         command.env("SPARK_LOCAL_DIRS", &self.directory);
-        command.env("MESOS_NATIVE_JAVA_LIBRARY", library());
+        command.env("MESOS_NATIVE_JAVA_LIBRARY", libmesos());
         command.current_dir(&self.directory).stdin(Stdio::null());
         command
     }
@@ -104,7 +104,7 @@ impl Spark {
 /// Starts a master, and an agent that provides libmesos to its tasks. `flags` are extra flags for
 /// the agent.
 fn pair(flags: &[&str]) -> Option<(Cluster, Spark)> {
-    let library = format!("--libmesos={}", library().display());
+    let library = format!("--libmesos={}", libmesos().display());
     let cluster = Cluster::pair(&[], &[&[LOOPBACK, &library], flags].concat());
     let spark = Spark::find(cluster.directory())?;
     Some((cluster, spark))
