@@ -76,14 +76,12 @@ impl Visitor for TraceHash {
 
     fn bytes(&mut self, bytes: &[u8]) {
         self.word(bytes.len() as u64);
-        let mut chunks = bytes.chunks_exact(8);
-        for chunk in &mut chunks {
-            let chunk: [u8; 8] = chunk.try_into().expect("chunks of eight");
-            self.word(u64::from_le_bytes(chunk));
+        let (chunks, rest) = bytes.as_chunks();
+        for chunk in chunks {
+            self.word(u64::from_le_bytes(*chunk));
         }
         // Turn the last, incomplete chunk into a word that is padded with zeros. Use shifts,
         // because copying the bytes into a buffer would cost a function call for each string.
-        let rest = chunks.remainder();
         let last = match bytes.last_chunk() {
             _ if rest.is_empty() => 0,
             Some(end) => u64::from_le_bytes(*end) >> (64 - 8 * rest.len()),

@@ -35,7 +35,6 @@ pub const SHELL: &str = "gang-shell";
 const FAILED: u8 = 255;
 
 /// Runs one member. `script` is the program that the first member starts, with its arguments.
-#[must_use]
 pub fn member(script: &[OsString]) -> ExitCode {
     let mut builder = tokio::runtime::Builder::new_current_thread();
     finish(builder.enable_all().build().and_then(|runtime| {
@@ -48,7 +47,6 @@ pub fn member(script: &[OsString]) -> ExitCode {
 
 /// Runs a command on a member. The arguments are the name of the local member's socket, the host,
 /// and the words of the command.
-#[must_use]
 pub fn shell(arguments: &[OsString]) -> ExitCode {
     finish(shell::run(arguments))
 }

@@ -50,7 +50,6 @@ fn refused(why: impl std::fmt::Display) -> Response {
     text(StatusCode::UNPROCESSABLE_ENTITY, why.to_string())
 }
 
-#[allow(clippy::result_large_err)]
 fn stored(master: &MasterHttp) -> Result<Option<Stored>, Response> {
     let access = master.security.access();
     let Some(secret) = access.secrets.get(SECRET) else {
@@ -65,7 +64,6 @@ fn stored(master: &MasterHttp) -> Result<Option<Stored>, Response> {
 }
 
 /// The place with the recovery key, and this cluster's claim.
-#[allow(clippy::result_large_err)]
 fn enabled(master: &MasterHttp) -> Result<(Place, RecoveryKey, u64), Response> {
     let complete = stored(master)?.and_then(|stored| {
         let key = RecoveryKey::read(stored.recovery_key.as_bytes())?;

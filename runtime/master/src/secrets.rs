@@ -192,9 +192,8 @@ async fn list(State(master): State<MasterHttp>, caller: Caller, uri: Uri) -> Ans
 
 /// Checks that `name` is a valid secret name and that the caller may change that secret. Returns
 /// the name without a leading `/`, which is how it is stored.
-#[allow(clippy::result_large_err)]
 fn writable<'a>(caller: &Caller, name: &'a str) -> Result<&'a str, Response> {
-    let name = name.strip_prefix('/').unwrap_or(name);
+    let name = name.trim_prefix('/');
     check_secret_name(name).map_err(|why| text(StatusCode::BAD_REQUEST, why.0))?;
     caller.require(Action::UpdateSecrets, &Object::secret(name))?;
     if name == PLACE_SECRET {

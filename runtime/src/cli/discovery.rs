@@ -113,13 +113,15 @@ async fn follow_renewals(directory: Directory) {
 
 pub(super) fn dns(flags: DnsFlags) -> Result<ExitCode, Failure> {
     logging::start(&flags.logging, "dns")?;
-    until_signal(flags.credentials.install()?, dns::run(flags.own))
+    until_signal(flags.credentials.install()?, dns::run(flags.own))?;
+    Ok(ExitCode::SUCCESS)
 }
 
 pub(super) fn haproxy(flags: HaproxyFlags) -> Result<ExitCode, Failure> {
     logging::start(&flags.logging, "haproxy")?;
     if !flags.own.is_managed() {
-        return until_signal(flags.credentials.install()?, haproxy::run(flags.own));
+        until_signal(flags.credentials.install()?, haproxy::run(flags.own))?;
+        return Ok(ExitCode::SUCCESS);
     }
     let parent = flags.parent_pid.unwrap_or_else(parent_id);
     std::thread::spawn(move || exit_after(parent));
@@ -144,7 +146,7 @@ fn exit_after(parent: u32) {
 fn until_signal(
     directory: Option<Directory>,
     work: impl Future<Output = Result<(), tepui_discovery::Error>>,
-) -> Result<ExitCode, Failure> {
+) -> Result<(), Failure> {
     process::block_on(2, async {
         let mut signals = Signals::listen(&EndWithParent {
             end_with_parent: false,
@@ -162,6 +164,6 @@ fn until_signal(
             result = work => result.map_err(Failure::run)?,
             _ = stopped => {}
         }
-        Ok(ExitCode::SUCCESS)
+        Ok(())
     })
 }

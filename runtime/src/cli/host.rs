@@ -182,7 +182,7 @@ pub fn start(flags: &StartFlags) -> Result<ExitCode, Failure> {
     if role == Role::Agent && host.id.is_none() && lacks_names {
         process::block_on(1, async {
             names::follow_briefly(&host).await;
-            Ok(ExitCode::SUCCESS)
+            Ok(())
         })?;
     }
     if role == Role::Service && first_start::is_pending(&host) {

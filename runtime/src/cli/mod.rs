@@ -98,7 +98,6 @@ enum Command {
 }
 
 /// Runs the process: parses the arguments, runs the subcommand, reports what failed.
-#[must_use]
 pub fn main() -> ExitCode {
     // First check whether this is one of the helper processes that the agent starts for every
     // container. They must stay single-threaded, and have no flags.

@@ -96,13 +96,9 @@ fn ask_master(from: &str, path: &str) -> Result<Vec<u8>, String> {
             ),
             None => failure.message,
         })?;
-    let mut page = Err(String::new());
-    let result = process::block_on(1, async {
-        page = leader_page(&masters, path)
-            .await
-            .map_err(|error| error.to_string());
-        Ok(ExitCode::SUCCESS)
+    let page = process::block_on(1, async {
+        let page = leader_page(&masters, path).await;
+        page.map_err(|error| Failure::run(error.to_string()))
     });
-    result.map_err(|failure| failure.message)?;
-    page
+    page.map_err(|failure| failure.message)
 }

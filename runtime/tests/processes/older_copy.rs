@@ -100,12 +100,12 @@ fn without_marks_two_histories_stop_the_leader_until_one_is_discarded() {
     until_logged(&cluster, "two histories of the registry exist");
 
     // Follow the advice in the error message, and discard one of the two histories.
-    for master in 0..3 {
-        cluster.masters[master].kill();
+    for master in &mut cluster.masters {
+        master.kill();
     }
     fs::remove_dir_all(cluster.work_dir("master", 1)).unwrap();
-    for master in 0..3 {
-        cluster.masters[master].start();
+    for master in &mut cluster.masters {
+        master.start();
     }
     cluster.until_replicated();
     assert_eq!(read(&cluster), 50.0);
@@ -118,8 +118,8 @@ fn damage_in_two_masters_is_repaired_from_each_other() {
         write(&cluster, weight);
     }
     cluster.until_replicated();
-    for master in 0..3 {
-        cluster.masters[master].kill();
+    for master in &mut cluster.masters {
+        master.kill();
     }
     flip(&cluster.work_dir("master", 0), 1, 5);
     flip(&cluster.work_dir("master", 1), 2, 5);
@@ -164,11 +164,11 @@ async fn a_frame_with_the_highest_ballot_of_all_changes_nothing() {
             assert!(start.elapsed() < WAIT_TIMEOUT, "{}", cluster.logs());
         }
     }
-    for master in 0..3 {
-        cluster.masters[master].kill();
+    for master in &mut cluster.masters {
+        master.kill();
     }
-    for master in 0..3 {
-        cluster.masters[master].start();
+    for master in &mut cluster.masters {
+        master.start();
     }
     write(&cluster, 2);
     assert_eq!(read(&cluster), 2.0);

@@ -180,7 +180,7 @@ fn copy_example(commit: &str, release: &Path) {
                    [lib]\npath = \"../example.rs\"\ndoctest = false\n\n[dependencies]";
     let text = text.replace("\n[dependencies]", targets);
     // Remove the workspace lints, because lints added later must not apply to frozen code.
-    let text = text.replace("\n[lints]\nworkspace = true\n", "");
+    let text = text.replace("[lints]\nworkspace = true\n", "[lints]\n");
     fs::write(manifest, text).unwrap();
     fs::write(release.join("example.rs"), EXAMPLE.trim_start()).unwrap();
 }

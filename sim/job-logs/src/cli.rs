@@ -79,7 +79,6 @@ pub fn command() -> clap::Command {
 }
 
 /// Runs `tepui sim ARGUMENTS`, where the first argument is `queue`.
-#[must_use]
 pub fn run(arguments: Vec<OsString>) -> ExitCode {
     let matches = command().bin_name("tepui sim queue");
     let matches = matches.get_matches_from(arguments);

@@ -39,14 +39,12 @@ pub fn command() -> clap::Command {
 }
 
 /// Runs `tepui sim ARGS`. Ctrl-C terminates the process immediately.
-#[must_use]
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     run_watched(arguments, &Schedulers::new(), &|_| {})
 }
 
 /// As [`run`], but scenarios can also use the schedulers of another crate. The `main` function of
 /// that crate needs no other call.
-#[must_use]
 pub fn run_with(
     schedulers: &Schedulers,
     arguments: impl IntoIterator<Item = OsString>,
@@ -56,7 +54,6 @@ pub fn run_with(
 
 /// Runs `tepui sim ARGS`. If Ctrl-C interrupts a run over many seeds, the results so far are
 /// printed.
-#[must_use]
 pub fn run_watched(
     arguments: impl IntoIterator<Item = OsString>,
     schedulers: &Schedulers,
@@ -67,7 +64,6 @@ pub fn run_watched(
 
 /// As [`run_watched`], for a caller that handles further subcommands and flags itself. `describe`
 /// adds them to the help.
-#[must_use]
 pub fn run_described(
     arguments: impl IntoIterator<Item = OsString>,
     schedulers: &Schedulers,

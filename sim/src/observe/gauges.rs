@@ -21,7 +21,7 @@ impl Gauge {
             return;
         }
         if self.points.len() == POINTS_MAX {
-            let kept = self.points.chunks_exact(4).flat_map(|four| {
+            let kept = self.points.as_chunks::<4>().0.iter().flat_map(|four| {
                 let lowest = four[..3].iter().min_by_key(|(_, value)| *value);
                 [*lowest.unwrap_or(&four[0]), four[3]]
             });

@@ -158,7 +158,6 @@ impl Caller {
     ///
     /// # Errors
     /// A 403 response if the caller lacks the permission.
-    #[allow(clippy::result_large_err)]
     pub fn require(&self, action: Action, object: &Object<'_>) -> Result<(), Response> {
         let decided = self.decide(action, object);
         decided.map_err(|why| (self.0.refuse)(StatusCode::FORBIDDEN, &why.message))

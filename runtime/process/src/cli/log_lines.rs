@@ -90,7 +90,7 @@ impl LogLines {
 /// Appends one message. Messages may contain client input, so control characters are escaped as in
 /// JSON. Otherwise a client could forge a log line.
 fn append_as_one_line(lines: &mut Vec<u8>, message: &[u8]) {
-    let text = message.strip_suffix(b"\n").unwrap_or(message);
+    let text = message.trim_suffix(b"\n");
     if text.iter().all(|byte| matches!(byte, b' '..=b'~')) {
         return lines.extend_from_slice(message);
     }

@@ -139,7 +139,7 @@ impl MesosFiles {
 }
 
 fn content(place: &str) -> Result<Vec<u8>, String> {
-    let path = place.strip_prefix("file://").unwrap_or(place);
+    let path = place.trim_prefix("file://");
     let mut bytes = Vec::new();
     let file = std::fs::File::open(path);
     let read = file.and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes));

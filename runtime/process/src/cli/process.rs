@@ -16,20 +16,20 @@ use std::time::{Duration, Instant};
 use tokio::runtime::{Builder, Handle};
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Runs `node` on a runtime with `threads` workers.
+/// Runs `work` on a runtime with `threads` workers, and returns its value.
 ///
 /// # Errors
-/// If `node` fails, or the threads cannot be started.
-pub fn block_on<F>(threads: usize, node: F) -> Result<ExitCode, Failure>
-where
-    F: Future<Output = Result<ExitCode, Failure>>,
-{
+/// If `work` fails, or the threads cannot be started.
+pub fn block_on<T>(
+    threads: usize,
+    work: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
     let runtime = Builder::new_multi_thread()
         .worker_threads(threads)
         .enable_all()
         .build()
         .map_err(|error| Failure::run(format!("cannot start threads: {error}")))?;
-    let result = runtime.block_on(node);
+    let result = runtime.block_on(work);
     // Do not wait for tokio tasks that are blocked on an unresponsive peer.
     runtime.shutdown_background();
     result
@@ -46,7 +46,7 @@ const TERMINATE_GRACE: Duration = Duration::from_secs(3);
 /// at once. If the handlers cannot be installed, the first signal terminates the process.
 pub fn watch_interrupts(interrupted: Arc<AtomicBool>) {
     thread::spawn(move || {
-        let watched = block_on(1, async {
+        let Err(failure) = block_on::<!>(1, async {
             let mut signals = Signals::listen(&EndWithParent {
                 end_with_parent: false,
             })?;
@@ -60,9 +60,7 @@ pub fn watch_interrupts(interrupted: Arc<AtomicBool>) {
             let _ = tokio::time::timeout(grace, signals.next()).await;
             std::process::exit(EXIT_INTERRUPTED)
         });
-        if let Err(failure) = watched {
-            eprintln!("tepui: {}", failure.message);
-        }
+        eprintln!("tepui: {}", failure.message);
     });
 }
 

@@ -7,7 +7,6 @@ use super::names::{self, GivenNames};
 use super::setup::SetupFlags;
 use super::{join, units};
 use std::net::IpAddr;
-use std::process::ExitCode;
 use tepui_process::cli::{Failure, process, report};
 use tepui_security::api::{Purpose, UpdateHost};
 use tepui_security::directory;
@@ -126,7 +125,7 @@ fn promote(host: &Host, masters: &[String], request: &UpdateHost) -> Result<(), 
 /// Asks for a certificate with the new names. If no leader answers, the host's next start asks
 /// again: the leader may be this host's own master, at its new address.
 fn certify(host: &Host, masters: &[String], request: &UpdateHost) -> Result<(), Failure> {
-    let asked = process::block_on(1, async {
+    process::block_on(1, async {
         match directory::update(&host.security, masters, request).await {
             Err(refused) if refused.is_final => Err(Failure::run(format!(
                 "nothing was changed: {}",
@@ -134,12 +133,11 @@ fn certify(host: &Host, masters: &[String], request: &UpdateHost) -> Result<(), 
             ))),
             Err(_) => {
                 report("the certificate changes once this host runs and reaches the leader");
-                Ok(ExitCode::SUCCESS)
+                Ok(())
             }
-            Ok(()) => Ok(ExitCode::SUCCESS),
+            Ok(()) => Ok(()),
         }
-    });
-    asked.map(drop)
+    })
 }
 
 fn stop(setup: &SetupFlags) -> Result<(), Failure> {

@@ -21,7 +21,7 @@ pub(super) fn new_master(host: Host) -> Result<ExitCode, Failure> {
         process::block_on(1, async {
             running::until_member(&host).await;
             names::follow(&host).await;
-            Ok(ExitCode::SUCCESS)
+            Ok(())
         })
     });
     run(Role::Master.name(), &settings, &file)
@@ -35,7 +35,7 @@ pub(super) fn first_service(host: Host) -> Result<ExitCode, Failure> {
         process::block_on(1, async {
             security::identified().await;
             first_start::apply(&host).await;
-            Ok(ExitCode::SUCCESS)
+            Ok(())
         })
     });
     run(Role::Service.name(), &settings, &file)

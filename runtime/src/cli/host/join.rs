@@ -173,7 +173,7 @@ pub(super) fn copy_settings(
     security: &Directory,
     master: &str,
     config: &mut NodeConfig,
-) -> Result<ExitCode, Failure> {
+) -> Result<(), Failure> {
     process::block_on(1, async {
         security.install().map_err(Failure::run)?;
         let answer = running::flags_of(master).await.map_err(|why| {
@@ -182,14 +182,13 @@ pub(super) fn copy_settings(
             ))
         })?;
         setup.adopt(answer.shared(), config)?;
-        Ok(ExitCode::SUCCESS)
+        Ok(())
     })
 }
 
 pub(super) fn wait<T>(joining: impl Future<Output = Result<T, Refused>>) -> Result<(), Failure> {
-    let waited = process::block_on(1, async {
-        let joined = joining.await.map(|_| ExitCode::SUCCESS);
-        joined.map_err(|why| {
+    process::block_on(1, async {
+        joining.await.map(drop).map_err(|why| {
             let advice = ". Check the address, the firewall and 'tepui masters', and repeat this";
             let advice = if why.is_final { "" } else { advice };
             Failure::run(format!(
@@ -197,8 +196,7 @@ pub(super) fn wait<T>(joining: impl Future<Output = Result<T, Refused>>) -> Resu
                 why.why.trim_end_matches(['.', '\n'])
             ))
         })
-    });
-    waited.map(drop)
+    })
 }
 
 /// Checks that the host in `directory` belongs to the cluster of `token`.

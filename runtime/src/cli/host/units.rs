@@ -123,7 +123,7 @@ pub(super) fn run(host: &Host, greet: impl AsyncFnOnce()) -> Result<ExitCode, Fa
     // host was revoked, and would make the host look ready.
     if is_active(Role::Agent) {
         let check = running::check_not_revoked(host);
-        process::block_on(1, async { check.await.map(|()| ExitCode::SUCCESS) })?;
+        process::block_on(1, check)?;
     }
     call(Command::new("systemctl").args(["enable", TARGET]))?;
     let started = call(Command::new("systemctl").args(["start", TARGET]));

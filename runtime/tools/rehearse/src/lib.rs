@@ -59,7 +59,6 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 const CANNOT_TELL: u8 = 7;
 
 /// Runs `tepui rehearse`.
-#[must_use]
 pub fn run(flags: &Flags) -> ExitCode {
     let say = &mut |line: &str| say::sentence(line);
     let done = rehearse(flags, say, &process::watch_interrupts);

@@ -270,7 +270,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
                 _ => gathered.problems.push(problem),
             }
         }
-        Ok(ExitCode::SUCCESS)
+        Ok(())
     })?;
     let problems = gathered.problems;
     if gathered.headers.is_empty() {

@@ -44,7 +44,6 @@ pub fn describe(sim: clap::Command) -> clap::Command {
 }
 
 /// Runs `tepui sim ARGUMENTS`, where the first argument is `gather` or `replay`.
-#[must_use]
 pub fn run(arguments: Vec<OsString>) -> ExitCode {
     let name = std::iter::once(OsString::from("tepui sim"));
     let command = tepui_render::with_both_spellings(Arguments::command());

@@ -100,7 +100,6 @@ pub fn command() -> clap::Command {
 }
 
 /// Runs `tepui sim serve ARGUMENTS`. Scenarios may also start the simulated `schedulers`.
-#[must_use]
 pub fn run(
     arguments: impl IntoIterator<Item = OsString>,
     schedulers: &Schedulers,

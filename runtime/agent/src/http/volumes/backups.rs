@@ -87,7 +87,6 @@ pub(in super::super) fn need(head: &Parts) -> Option<Need> {
 }
 
 /// The gate admits every node, but an agent's certificate only entitles it to redeem a ticket.
-#[allow(clippy::result_large_err)]
 pub(super) fn refuse_agents(caller: &Caller) -> Result<(), Response> {
     if matches!(caller.node(), Some(Name::Agent { .. })) {
         caller.require(Action::ManageData, &Object::CLUSTER)?;
@@ -118,14 +117,12 @@ async fn on_disk<T: Send + 'static>(
     result.map_err(|error| text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
 }
 
-#[allow(clippy::result_large_err)]
 fn id_in(asked: &Parameters) -> Result<BackupId, Response> {
     let id = asked.get("id").and_then(BackupId::parse);
     id.ok_or_else(|| text(StatusCode::BAD_REQUEST, "name the backup as ?id=ID"))
 }
 
 /// Requires the permission for the data of a backup's app. `done` starts the audit line.
-#[allow(clippy::result_large_err)]
 fn require(caller: &Caller, label: &Label, asked: &Parameters, done: &str) -> Result<(), Response> {
     match app_of_key(&label.volume) {
         Some(app) => caller.require(Action::ManageData, &Object::app(&app))?,

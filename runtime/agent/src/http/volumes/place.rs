@@ -74,7 +74,6 @@ async fn maintain(runner: Runner, work: Box<Maintenance>) -> Answered {
 
 type Maintenance = dyn FnOnce(&Restic<'_>) -> Result<Value, Error> + Send;
 
-#[allow(clippy::result_large_err)]
 fn checked(access: Access) -> Result<Access, Response> {
     let place = Place::new(&access.place.url, access.place.credentials);
     let place = place.map_err(|why| text(StatusCode::BAD_REQUEST, why.to_string()))?;

@@ -181,7 +181,6 @@ pub(super) struct Ordered {
 }
 
 impl Ordered {
-    #[allow(clippy::result_large_err)]
     pub(super) fn authorize(
         agent: &AgentHttp,
         caller: &Caller,

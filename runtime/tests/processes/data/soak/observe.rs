@@ -168,7 +168,7 @@ impl Soak {
             let directory = self.site.volumes_directory(host).join("roles/services");
             for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
                 let name = entry.file_name().into_string().unwrap();
-                let id = name.strip_suffix(".0").unwrap_or(&name).to_owned();
+                let id = name.trim_suffix(".0").to_owned();
                 let starts = self.site.starts(host, &id);
                 if !starts.is_empty() {
                     found.push((host, id, starts));

@@ -201,7 +201,7 @@ impl Soak {
                         rows: read("rows").unwrap_or_default(),
                         conflicts: read("conflicts").unwrap_or_default(),
                     };
-                    disks.insert(name.strip_suffix(".0").unwrap_or(&name).into(), contents);
+                    disks.insert(name.trim_suffix(".0").into(), contents);
                 }
             }
         }

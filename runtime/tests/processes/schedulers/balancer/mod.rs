@@ -154,8 +154,9 @@ impl Load {
                     let open = || Connection::open_as(&identity, &address, WAIT_TIMEOUT).unwrap();
                     let mut connection = kept.take().unwrap_or_else(open);
                     let answer = connection.ask("POST", "/", &[], b"").unwrap();
-                    kept = Some(connection)
-                        .filter(|_| answer.header("connection") == Some("keep-alive"));
+                    if answer.header("connection") == Some("keep-alive") {
+                        kept = Some(connection);
+                    }
                     answers.lock().unwrap().push(answer);
                     std::thread::sleep(Duration::from_millis(20));
                 }

@@ -113,7 +113,7 @@ fn cannot_tell(
     json["kinds"] = json!([]);
     json["machines"] = json!([]);
     json["groups"] = json!({});
-    session.answer(Answer {
+    session.show(Answer {
         headline,
         fits: true,
         inputs,

@@ -35,7 +35,6 @@ pub fn command() -> clap::Command {
 }
 
 /// Runs `tepui plan ARGS`. `ask` fetches an HTTP endpoint, such as `/state`, from a live master.
-#[must_use]
 pub fn run(arguments: impl IntoIterator<Item = OsString>, ask: Ask<'_>) -> ExitCode {
     let name = std::iter::once(OsString::from("tepui plan"));
     let arguments: Vec<OsString> = arguments.into_iter().collect();

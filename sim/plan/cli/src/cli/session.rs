@@ -105,7 +105,14 @@ impl<'a> Session<'a> {
     }
 
     /// Writes and prints the answer, and returns its exit status.
-    pub(super) fn answer(&self, mut answer: Answer<'_>) -> Done {
+    pub(super) fn answer(&self, answer: Answer<'_>) -> Done {
+        let code = if answer.fits { 0 } else { EXIT_DOES_NOT_FIT };
+        self.show(answer)?;
+        Ok(ExitCode::from(code))
+    }
+
+    /// Writes and prints the answer.
+    pub(super) fn show(&self, mut answer: Answer<'_>) -> Result<(), PlanError> {
         let headline = &mut answer.headline;
         let steps = self.budget.used();
         if self.budget.has_ended() {
@@ -133,8 +140,7 @@ impl<'a> Session<'a> {
         } else {
             say_text(headline, answer.details);
         }
-        let code = if answer.fits { 0 } else { EXIT_DOES_NOT_FIT };
-        Ok(ExitCode::from(code))
+        Ok(())
     }
 }
 

@@ -307,7 +307,7 @@ fn damaged_archives_end_without_a_panic() {
             damaged[place] = (random >> 24) as u8;
         }
         if run % 2 == 0 {
-            for block in damaged.chunks_exact_mut(512) {
+            for block in damaged.as_chunks_mut::<512>().0 {
                 let mut repaired = tar::Header::new_old();
                 repaired.as_mut_bytes().copy_from_slice(block);
                 repaired.set_cksum();

@@ -97,7 +97,7 @@ pub fn read_text(path: &Path) -> Result<String, PlanError> {
 /// If the bytes are neither.
 pub fn decode(name: &str, mut bytes: Vec<u8>) -> Result<String, PlanError> {
     let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units = rest.chunks_exact(2).map(|pair| unit([pair[0], pair[1]]));
+        let units = rest.as_chunks().0.iter().copied().map(unit);
         let mut text = String::new();
         text.try_reserve(rest.len() / 2).ok()?;
         for letter in char::decode_utf16(units) {
