@@ -168,7 +168,7 @@ fn files_under(directory: &Path) -> Vec<PathBuf> {
 fn modules_behind(directory: &Path, mut pending: Vec<String>) -> BTreeSet<String> {
     let mut files = Vec::new();
     for file in files_under(directory) {
-        let module = module_of(file.strip_prefix(directory).unwrap_or(&file));
+        let module = module_of(file.trim_prefix(directory));
         files.push((module, file));
     }
     let names: BTreeSet<&String> = files.iter().map(|(module, _)| module).collect();

@@ -3,7 +3,7 @@
 /// The cells of a table's line.
 fn cells(line: &str) -> Vec<&str> {
     let inner = line.trim().strip_prefix('|').unwrap_or(line);
-    let inner = inner.strip_suffix('|').unwrap_or(inner);
+    let inner = inner.trim_suffix('|');
     inner.split('|').map(str::trim).collect()
 }
 

@@ -51,7 +51,7 @@ impl<'a> TaskIdParts<'a> {
         Some(TaskIdParts {
             flat_app_id: &task_id[..dot],
             instance_id: &task_id[..dot + 1 + instance.len()],
-            uuid: instance.strip_prefix("instance-").unwrap_or(instance),
+            uuid: instance.trim_prefix("instance-"),
             container,
         })
     }

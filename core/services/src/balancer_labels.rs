@@ -120,7 +120,7 @@ pub fn ports(labels: &BTreeMap<String, String>) -> impl Iterator<Item = u16> {
 
 /// The names of the secrets with the certificates of all ports.
 pub fn certificate_secrets(labels: &BTreeMap<String, String>) -> impl Iterator<Item = &str> {
-    values(labels, "_TLS_SECRET").map(|name| name.strip_prefix('/').unwrap_or(name))
+    values(labels, "_TLS_SECRET").map(|name| name.trim_prefix('/'))
 }
 
 /// Whether a string is a single word for HAProxy, without quotes, comments, variables or an
@@ -231,7 +231,7 @@ impl<'a> PortLabels<'a> {
         let is_path = |path: &str| path.starts_with('/');
         let number = |text: &str| text.parse().ok().filter(|port| *port != 0);
         let name = |text: &'a str| {
-            let name = text.strip_prefix('/').unwrap_or(text);
+            let name = text.trim_prefix('/');
             let is_plain = name.bytes().all(|byte| byte.is_ascii_graphic());
             (is_plain && (1..=SECRET_BYTES_MAX).contains(&name.len())).then_some(name)
         };

@@ -117,7 +117,7 @@ pub fn key(prefix: &str, id: impl Display) -> String {
 
 /// A stored key without the prefix that hides the entries of named volumes.
 pub fn unhidden(key: &str) -> &str {
-    key.strip_prefix(NAMED_VOLUME).unwrap_or(key)
+    key.trim_prefix(NAMED_VOLUME)
 }
 
 /// Returns the entries whose keys start with `prefix`, with that prefix removed from each key.

@@ -34,11 +34,7 @@ pub fn rounded_up(length: Duration) -> String {
 /// A prefix of `text`, at most `bytes` long.
 #[must_use]
 pub fn start(text: &str, bytes: usize) -> &str {
-    let mut end = bytes.min(text.len());
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-    &text[..end]
+    &text[..text.floor_char_boundary(bytes)]
 }
 
 /// Shortens `text` to at most `bytes`.

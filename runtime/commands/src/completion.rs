@@ -205,7 +205,7 @@ pub fn candidates(around: &mut Environment<'_>, flags: &Words) -> Result<(), Fai
             }
             continue;
         };
-        let begin = current.strip_prefix(before).unwrap_or(&current);
+        let begin = current.trim_prefix(before);
         for name in names(around, flags, &words, kind, begin).unwrap_or_default() {
             let value = format!("{before}{name}");
             writeln!(around.out, "{}", value.get(kept..).unwrap_or_default())?;

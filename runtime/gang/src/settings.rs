@@ -58,7 +58,7 @@ impl Settings {
 
     /// The rank for a host argument of the remote shell: a member's name, its rank, or its host.
     pub fn find(&self, host: &str) -> Option<usize> {
-        if let Ok(rank) = host.strip_prefix(NAME_PREFIX).unwrap_or(host).parse()
+        if let Ok(rank) = host.trim_prefix(NAME_PREFIX).parse()
             && rank < self.addresses.len()
         {
             return Some(rank);

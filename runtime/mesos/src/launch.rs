@@ -259,11 +259,7 @@ fn add_uri(launch: &mut Launch, value: &str) {
     match value.split_once("://") {
         None => add_path(launch, value, false),
         Some((scheme, rest)) => match scheme.to_ascii_lowercase().as_str() {
-            "file" => add_path(
-                launch,
-                rest.strip_prefix("localhost").unwrap_or(rest),
-                false,
-            ),
+            "file" => add_path(launch, rest.trim_prefix("localhost"), false),
             "http" | "https" | "ftp" | "ftps" | "hdfs" | "hftp" | "s3" | "s3a" | "s3n" => {}
             // All other schemes go to the Hadoop client, and some of them read the host's files.
             _ => launch

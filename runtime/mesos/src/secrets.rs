@@ -22,7 +22,7 @@ pub trait Secrets {
 #[must_use]
 pub fn name_of(reference: &Reference) -> String {
     let name = reference.name.as_deref().unwrap_or_default();
-    let name = name.strip_prefix('/').unwrap_or(name);
+    let name = name.trim_prefix('/');
     match &reference.key {
         Some(key) => format!("{name}/{key}"),
         None => name.to_owned(),

@@ -98,7 +98,7 @@ fn s3_location(rest: &str) -> Result<Location<'_>, InvalidPlace> {
     }
     let (usual, rest) = match rest.strip_prefix("http://") {
         Some(rest) => (80, rest),
-        None => (443, rest.strip_prefix("https://").unwrap_or(rest)),
+        None => (443, rest.trim_prefix("https://")),
     };
     let (server, path) = rest.split_once('/').ok_or(FORMS)?;
     if rest.contains('@') {

@@ -53,12 +53,8 @@ fn first_line(text: &str) -> Option<&str> {
 /// If the file is not valid UTF-8, UTF-16 or UTF-32.
 pub fn text(bytes: &[u8]) -> Result<Cow<'_, str>, SyntaxError> {
     Ok(match decode(bytes)? {
-        Cow::Borrowed(text) => text.strip_prefix('\u{feff}').unwrap_or(text).into(),
-        Cow::Owned(text) => text
-            .strip_prefix('\u{feff}')
-            .unwrap_or(&text)
-            .to_owned()
-            .into(),
+        Cow::Borrowed(text) => text.trim_prefix('\u{feff}').into(),
+        Cow::Owned(text) => text.trim_prefix('\u{feff}').to_owned().into(),
     })
 }
 

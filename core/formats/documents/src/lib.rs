@@ -33,9 +33,5 @@ pub fn read(bytes: &[u8]) -> Result<Vec<Value>, SyntaxError> {
 
 /// The start of `text`, at most `bytes` long.
 fn start(text: &str, bytes: usize) -> &str {
-    let mut end = bytes.min(text.len());
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-    &text[..end]
+    &text[..text.floor_char_boundary(bytes)]
 }

@@ -209,7 +209,7 @@ fn limit(field: &Field<'_>) -> Option<u64> {
 fn capabilities(field: &Field<'_>) -> BTreeSet<String> {
     let name = |item: &Field<'_>| {
         let name = item.text()?.to_ascii_uppercase();
-        Some(String::from(name.strip_prefix("CAP_").unwrap_or(&name)))
+        Some(String::from(name.trim_prefix("CAP_")))
     };
     one_or_many(field).iter().filter_map(name).collect()
 }

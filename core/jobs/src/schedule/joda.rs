@@ -82,7 +82,7 @@ fn since_midnight(text: &str) -> Option<i64> {
 fn offset(text: &str) -> Option<i64> {
     let (sign, rest) = text.split_at_checked(1)?;
     let (hours, rest) = rest.split_at_checked(2)?;
-    let minutes = match rest.strip_prefix(':').unwrap_or(rest) {
+    let minutes = match rest.trim_prefix(':') {
         "" => 0,
         minutes => number(minutes).filter(|number| minutes.len() == 2 && *number < 60)?,
     };

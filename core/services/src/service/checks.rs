@@ -447,7 +447,7 @@ fn cancel(task_id: &TaskId, check: CheckId, shared: &mut Shared) {
 }
 
 fn absolute(path: &str) -> String {
-    format!("/{}", path.strip_prefix('/').unwrap_or(path))
+    format!("/{}", path.trim_prefix('/'))
 }
 
 /// Returns the host and port that a health check connects to, if they are known.

@@ -312,7 +312,7 @@ fn agent_check(check: &HealthCheck) -> Option<workload::HealthCheck> {
         HealthProtocol::MesosHttp | HealthProtocol::MesosHttps => Probe::Http {
             https: check.protocol == HealthProtocol::MesosHttps,
             port,
-            path: format!("/{}", path.strip_prefix('/').unwrap_or(path)),
+            path: format!("/{}", path.trim_prefix('/')),
         },
     };
     Some(workload::HealthCheck {

@@ -22,11 +22,7 @@ impl Disk {
             Lane::Log => &mut self.log_pending,
             Lane::Snapshot => &mut self.snapshot_pending,
         };
-        while pending
-            .front()
-            .is_some_and(|(sequence, _)| *sequence <= up_to)
-        {
-            let (_, write) = pending.pop_front().expect("looked at just now");
+        while let Some((_, write)) = pending.pop_front_if(|(sequence, _)| *sequence <= up_to) {
             match write {
                 Write::Snapshot(snapshot) => self.snapshot = Some(*snapshot),
                 write => {

@@ -45,7 +45,7 @@ impl Container {
             }
             let path = mount.container_path.trim_end_matches('/');
             let is_of_kernel = path == "/proc" || path.starts_with("/proc/");
-            let absolute = format!("/{}", path.strip_prefix('/').unwrap_or(path));
+            let absolute = format!("/{}", path.trim_prefix('/'));
             if !is_plain_path(&absolute) || is_of_kernel {
                 return Some(format!(
                     "the volume {name} needs a path without . and .., other than / and /proc"

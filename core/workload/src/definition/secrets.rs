@@ -45,7 +45,7 @@ impl FileAccess {
     /// Reads a mode in octal, such as `0440` or `440`.
     #[must_use]
     pub fn parse_mode(text: &str) -> Option<u32> {
-        let digits = text.strip_prefix("0o").unwrap_or(text);
+        let digits = text.trim_prefix("0o");
         if !(3..=4).contains(&digits.len()) || digits.starts_with('+') {
             return None;
         }
@@ -83,7 +83,7 @@ impl Secrets {
     #[must_use]
     pub fn name_of(&self, alias: &str) -> Option<&str> {
         let source = self.sources.get(alias)?;
-        Some(source.strip_prefix('/').unwrap_or(source))
+        Some(source.trim_prefix('/'))
     }
 
     /// The names of the secrets that tasks receive.

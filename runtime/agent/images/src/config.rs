@@ -56,7 +56,7 @@ pub fn signal_number(text: &str) -> Option<i32> {
     const REAL_TIME_MIN: i32 = 34;
     const SIGNAL_MAX: i32 = 64;
     let text = text.trim().to_ascii_uppercase();
-    let name = text.strip_prefix("SIG").unwrap_or(&text);
+    let name = text.trim_prefix("SIG");
     let number = if let Some(offset) = name.strip_prefix("RTMIN") {
         let offset = if offset.is_empty() { "0" } else { offset };
         offset

@@ -49,7 +49,7 @@ impl FromStr for DockerConfig {
     fn from_str(text: &str) -> Result<DockerConfig, Infallible> {
         Ok(match text.trim_start().starts_with('{') {
             true => DockerConfig::Json(text.to_owned()),
-            false => DockerConfig::File(text.strip_prefix("file://").unwrap_or(text).into()),
+            false => DockerConfig::File(text.trim_prefix("file://").into()),
         })
     }
 }

@@ -55,7 +55,7 @@ impl Allowed {
             .within
             .canonicalize()
             .unwrap_or_else(|_| self.within.clone());
-        within.join(self.path.strip_prefix("/").unwrap_or(&self.path))
+        within.join(self.path.trim_prefix("/"))
     }
 }
 
@@ -82,7 +82,7 @@ pub(super) fn allow(rules: &[HostPath], path: &str, is_written: bool) -> Result<
         )
     })?;
     let start = writable.unwrap_or(rule);
-    let rest = wanted.strip_prefix(&start.path).unwrap_or(wanted);
+    let rest = wanted.trim_prefix(&start.path);
     // Also refuse a writable mount if the path contains a directory that another rule allows only
     // read-only.
     let mut within = rules.iter().filter(|rule| rule.path.starts_with(wanted));

@@ -314,7 +314,7 @@ pub mod encrypted {
 /// exist. Name and key may contain slashes, and the name may start with one, as in Mesos.
 fn read(directory: &Path, reference: &Reference) -> Option<Vec<u8>> {
     let name = reference.name.as_deref()?;
-    let name = name.strip_prefix('/').unwrap_or(name);
+    let name = name.trim_prefix('/');
     let texts = [name].into_iter().chain(reference.key.as_deref());
     let mut path = directory.to_owned();
     for part in texts.flat_map(|text| text.split('/')) {

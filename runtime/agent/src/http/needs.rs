@@ -20,8 +20,8 @@ pub(super) const FILES: &str = "/files/debug";
 /// A route's path without its optional prefix and suffix.
 pub(super) fn plain_path(head: &Parts) -> &str {
     let path = head.uri.path();
-    let path = path.strip_prefix(PREFIX).unwrap_or(path);
-    path.strip_suffix(".json").unwrap_or(path)
+    let path = path.trim_prefix(PREFIX);
+    path.trim_suffix(".json")
 }
 
 /// The permission that the gate requires for a route. Requests from authenticated executors bypass

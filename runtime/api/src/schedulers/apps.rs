@@ -122,7 +122,7 @@ impl Progress {
     pub fn why_not_ready(&self) -> Option<&str> {
         let why = self.why.as_deref()?;
         let suffix = self.not_reachable.as_deref().unwrap_or_default();
-        match why.strip_suffix(suffix).unwrap_or(why).trim_end() {
+        match why.trim_suffix(suffix).trim_end() {
             "" => None,
             rest => Some(rest),
         }

@@ -43,7 +43,7 @@ pub struct Address {
 impl Address {
     #[must_use]
     pub fn parse(text: &str) -> Option<Address> {
-        let text = text.strip_prefix('q').unwrap_or(text);
+        let text = text.trim_prefix('q');
         let (id, index) = match text.split_once('.') {
             Some((id, index)) => (id, Some(index.parse().ok()?)),
             None => (text, None),

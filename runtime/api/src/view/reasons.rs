@@ -58,7 +58,7 @@ const REASONS: &[(&str, &str)] = &[
 /// `None` if the reason is unknown.
 #[must_use]
 pub fn explain(reason: &str) -> Option<&'static str> {
-    let name = reason.strip_prefix("REASON_").unwrap_or(reason);
+    let name = reason.trim_prefix("REASON_");
     let found = REASONS.iter().find(|(known, _)| *known == name);
     found.map(|(_, meaning)| *meaning)
 }

@@ -81,7 +81,7 @@ enum Verb {
 }
 
 fn name(text: &str) -> Result<String, String> {
-    let name = text.strip_prefix('/').unwrap_or(text);
+    let name = text.trim_prefix('/');
     check_secret_name(name).map_err(|why| why.0)?;
     Ok(name.to_owned())
 }
@@ -192,7 +192,7 @@ fn value(
 /// Returns the length without the newline, if `bytes` is exactly one line of text.
 fn single_line(bytes: &[u8]) -> Option<usize> {
     let line = str::from_utf8(bytes).ok()?.strip_suffix('\n')?;
-    let line = line.strip_suffix('\r').unwrap_or(line);
+    let line = line.trim_suffix('\r');
     (!line.contains(['\n', '\0'])).then_some(line.len())
 }
 

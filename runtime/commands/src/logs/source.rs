@@ -222,9 +222,5 @@ fn times_of(part: &Text) -> Vec<Option<Moment>> {
 
 /// Returns the last `bytes` bytes of `text`, or fewer to keep characters whole.
 fn end_of(text: &str, bytes: usize) -> &str {
-    let mut from = text.len().saturating_sub(bytes);
-    while !text.is_char_boundary(from) {
-        from += 1;
-    }
-    &text[from..]
+    &text[text.ceil_char_boundary(text.len().saturating_sub(bytes))..]
 }

@@ -9,7 +9,7 @@ pub fn count(number: u64) -> String {
 
 /// Formats a count with its noun: `1 task`, `3 tasks`. `things` is the plural, ending in `s`.
 pub fn counted(number: usize, things: &str) -> String {
-    text::counted(number, things.strip_suffix('s').unwrap_or(things))
+    text::counted(number, things.trim_suffix('s'))
 }
 
 /// Formats an amount given in thousandths of a MiB, in the unit that needs the fewest digits, as in

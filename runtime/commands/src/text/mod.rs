@@ -23,7 +23,7 @@ pub fn command(words: &[impl AsRef<str>]) -> String {
 
 /// Like [`plain`] for the output of a task, where tabs are harmless and common.
 pub fn plain_line(line: &str) -> Cow<'_, str> {
-    let line = line.strip_suffix('\r').unwrap_or(line);
+    let line = line.trim_suffix('\r');
     if is_plain(line) {
         return Cow::Borrowed(line);
     }

@@ -66,7 +66,7 @@ impl Search {
         let master = master.trim();
         // libmesos also accepts the master's pid, `master@HOST:PORT`. Strip only this exact prefix,
         // because a ZooKeeper URL with a login contains an `@` too.
-        let masters = master.strip_prefix("master@").unwrap_or(master).parse();
+        let masters = master.trim_prefix("master@").parse();
         let masters = masters.map_err(|why| {
             format!("wrong address of the masters: {why}. Use HOST:PORT,HOST:PORT or zk://")
         })?;

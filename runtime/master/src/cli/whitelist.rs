@@ -55,7 +55,7 @@ pub(super) async fn watch(flag: Option<&OsStr>, node: &Handle<MasterNode>) -> Re
 /// which allows all agents.
 fn path_of(flag: &OsStr) -> Option<&Path> {
     let flag = flag.as_bytes();
-    let path = flag.strip_prefix(b"file://").unwrap_or(flag);
+    let path = flag.trim_prefix(b"file://");
     (!matches!(path, b"" | b"*")).then(|| Path::new(OsStr::from_bytes(path)))
 }
 

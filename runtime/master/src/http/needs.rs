@@ -66,7 +66,7 @@ fn mesos_need(method: &Method, path: &str) -> Option<Need> {
         true => Need::Whole(Action::ViewCluster),
         false => Need::Partly(action),
     };
-    Some(match bare.strip_suffix(".json").unwrap_or(bare) {
+    Some(match bare.trim_suffix(".json") {
         "/health" | "/version" | "/redirect" => Need::Public,
         // Each call of the operator API has its own action, which the handler checks.
         "/api/v1" | "/api/v1/" | "/api/v1/operator" => Need::Named,

@@ -20,7 +20,7 @@ pub fn parse(text: &str) -> Result<String, InvalidAddress> {
         .strip_prefix("http://")
         .or(text.strip_prefix("https://"));
     let text = bare.unwrap_or(text);
-    let text = text.strip_suffix('/').unwrap_or(text);
+    let text = text.trim_suffix('/');
     match text.rsplit_once(':') {
         Some((host, port)) if !host.is_empty() && !host.contains('/') => {
             match port.parse::<u16>() {

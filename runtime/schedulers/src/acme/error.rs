@@ -37,7 +37,7 @@ pub fn refusal(problem: &Problem) -> Refusal {
     let kind = kind.as_deref().unwrap_or_default();
     Refusal {
         status: problem.status,
-        kind: excerpt(kind.strip_prefix(PROBLEM_PREFIX).unwrap_or(kind)),
+        kind: excerpt(kind.trim_prefix(PROBLEM_PREFIX)),
         detail: shortened_detail(detail.as_deref().unwrap_or_default()),
         ..Refusal::default()
     }

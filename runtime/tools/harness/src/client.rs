@@ -150,21 +150,16 @@ impl Api {
 
     /// Waits until the JSON at `path` satisfies `holds`, and returns it.
     pub fn until(&self, path: &str, what: &str, mut holds: impl FnMut(&Value) -> bool) -> Value {
-        /// Holds the last response, and prints it when dropped during a panic, such as when the
-        /// wait times out.
-        struct Last(Response);
-        impl Drop for Last {
-            fn drop(&mut self) {
-                if std::thread::panicking() {
-                    eprintln!("the last response: {} {}", self.0.status, self.0.text());
-                }
+        // Prints the last response during a panic, such as when the wait times out.
+        let mut last = std::mem::DropGuard::new(Response::default(), |last| {
+            if std::thread::panicking() {
+                eprintln!("the last response: {} {}", last.status, last.text());
             }
-        }
-        let mut last = Last(Response::default());
+        });
         until(what, || {
-            last.0 = self.get(path);
-            let found = (last.0.status == 200)
-                .then(|| last.0.json())
+            *last = self.get(path);
+            let found = (last.status == 200)
+                .then(|| last.json())
                 .filter(|json| holds(json));
             if found.is_none() {
                 // Poll slowly, because large lists are expensive and the server has other work.

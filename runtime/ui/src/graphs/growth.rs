@@ -33,7 +33,7 @@ fn steady_growth(values: &[f32]) -> Option<f32> {
 /// left before an instance is killed.
 pub fn describe(values: &[Option<f32>], step_secs: u64, headroom: Option<f32>) -> Option<String> {
     // The current step may have no measurement yet.
-    let values = values.strip_suffix(&[None]).unwrap_or(values);
+    let values = values.trim_suffix(&[None]);
     let mut run: Vec<f32> = Vec::new();
     for value in values.iter().rev().map_while(|value| *value) {
         if run.last().is_some_and(|later| *later < value * DROP) {

@@ -7,7 +7,7 @@ pub const ARCHITECTURE: &str = "kubernetes.io/arch";
 /// encode the architecture in the type's name.
 pub(crate) fn of_type(name: &str) -> &'static str {
     let name = name.to_lowercase();
-    let family = name.strip_prefix("standard_").unwrap_or(&name);
+    let family = name.trim_prefix("standard_");
     let family = family.split(['.', '_']).next().unwrap_or_default();
     // The letters after the first number: `gd` of `m6gd`, `pls` of `d2pls`.
     let features = family.trim_start_matches(char::is_alphabetic);

@@ -195,9 +195,7 @@ fn is_needed(path: &str) -> bool {
         .skip(1)
         .filter_map(|key| key.split('(').next())
         .collect();
-    let keys = keys
-        .strip_prefix(&["scheduling", "placement"])
-        .unwrap_or(&keys);
+    let keys = keys.trim_prefix(&["scheduling", "placement"]);
     matches!(
         keys,
         ["cpus" | "mem" | "disk" | "gpus" | "instances" | "role"]

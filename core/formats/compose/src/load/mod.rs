@@ -154,7 +154,7 @@ pub(crate) fn load(path: &str, scope: &Scope<'_>, options: &Options) -> Result<M
 impl Loader<'_> {
     fn file_name(&self, path: &str) -> String {
         let shown = self.scope.shown(path);
-        shown.strip_prefix("./").unwrap_or(&shown).into()
+        shown.trim_prefix("./").into()
     }
 
     /// A refusal of a whole file.

@@ -50,7 +50,7 @@ pub(super) fn apply(drafts: &mut [Draft], cx: &mut Context<'_>) -> Vec<Build> {
 
 fn with_tag(draft: &Draft) -> String {
     let image = draft.app["image"].as_str().unwrap_or_default();
-    image.strip_suffix(":latest").unwrap_or(image).into()
+    image.trim_suffix(":latest").into()
 }
 
 fn of_service(draft: &mut Draft, cx: &mut Context<'_>) -> Result<Option<Build>, Remark> {

@@ -120,7 +120,7 @@ fn read_file(
         cx.usage.set.insert(shown.clone());
     }
     let text = cx.scope.text(&path).map_err(|why| item.remark(why))?;
-    let name = shown.strip_prefix("./").unwrap_or(&shown).to_owned();
+    let name = shown.trim_prefix("./").to_owned();
     let mut lookup = |name: &str, has_default: bool| {
         let of_service = own.get(name).cloned().flatten();
         cx.usage

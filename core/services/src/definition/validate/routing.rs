@@ -32,7 +32,7 @@ fn is_dns_label(label: &str) -> bool {
 
 /// Says what is wrong with a domain, if anything is.
 fn domain_problem(domain: &str) -> Option<&'static str> {
-    let name = domain.strip_prefix("*.").unwrap_or(domain);
+    let name = domain.trim_prefix("*.");
     let last = name.rsplit('.').next().unwrap_or_default();
     if domain.contains("://") {
         Some("remove the scheme, such as https://")

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
+use std::mem::DropGuard;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use tepui_spawn::SpawnBoxed;
@@ -68,15 +69,6 @@ impl Reporter {
     fn change(&self, change: impl FnOnce(&mut LayerProgress)) {
         self.progress
             .send_modify(|progress| change(&mut progress.layers[self.layer]));
-    }
-}
-
-/// Sets the flag when the pull is dropped, so that the unpacking thread stops.
-struct Cancel(Arc<AtomicBool>);
-
-impl Drop for Cancel {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
     }
 }
 
@@ -173,8 +165,11 @@ async fn unpack_one(
 ) -> Result<(), Error> {
     let turn = Arc::clone(&agent.unpacking).acquire_owned().await;
     let turn = turn.map_err(Error::storage("unpack a layer"))?;
-    let cancel = Cancel(Arc::default());
-    let cancelled = Arc::clone(&cancel.0);
+    let cancelled = Arc::new(AtomicBool::new(false));
+    // When the pull is dropped, the unpacking thread stops.
+    let _cancel = DropGuard::new(Arc::clone(&cancelled), |cancelled| {
+        cancelled.store(true, Ordering::Relaxed);
+    });
     let store = Arc::clone(&agent.store);
     let limits = agent.options.limits;
     let Layer {

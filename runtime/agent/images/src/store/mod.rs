@@ -30,7 +30,6 @@ use index::{ImageRecord, Index, LayerRecord, ReferenceRecord};
 use parking_lot::Mutex;
 use records::Records;
 use ring::hmac;
-use rustix::fs::{FlockOperation, flock};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::os::unix::fs::DirBuilderExt;
@@ -120,7 +119,7 @@ impl Store {
             made.map_err(Error::storage(&action))?;
         }
         let lock = File::create(directory.join("lock")).map_err(Error::storage(&action))?;
-        flock(&lock, FlockOperation::NonBlockingLockExclusive).map_err(|_| {
+        lock.try_lock().map_err(|_| {
             Error::storage(&action)("another agent uses this directory: give each agent its own")
         })?;
         staging::clear(directory).map_err(Error::storage(&action))?;

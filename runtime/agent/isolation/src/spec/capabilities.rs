@@ -129,7 +129,7 @@ impl Capabilities {
 pub(super) fn mask<'a>(names: impl IntoIterator<Item = &'a str>) -> Result<u64, Error> {
     let mut bits = CapabilitySet::empty();
     for given in names {
-        let name = given.strip_prefix("CAP_").unwrap_or(given);
+        let name = given.trim_prefix("CAP_");
         bits |= CapabilitySet::from_name(name)
             .ok_or_else(|| Error::UnknownCapability(given.to_owned()))?;
     }

@@ -273,7 +273,7 @@ impl Fetch {
             }
             Archive::Gzip => {
                 let name = name.rsplit('/').next().unwrap_or_default();
-                let name = name.strip_suffix(".gz").unwrap_or(name);
+                let name = name.trim_suffix(".gz");
                 let output = Some(target.create_beside(name, &self.user)?);
                 self.succeed(&["gzip", "-dc"], files(file, output)).await
             }

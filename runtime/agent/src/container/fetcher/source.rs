@@ -34,7 +34,7 @@ impl Source {
         };
         match scheme.to_ascii_lowercase().as_str() {
             "file" => {
-                let path = Path::new(rest.strip_prefix("localhost").unwrap_or(rest));
+                let path = Path::new(rest.trim_prefix("localhost"));
                 match path.is_absolute() {
                     true => Ok(Source::Host(path.to_owned())),
                     false => Err(String::from("a path must be absolute")),

@@ -122,7 +122,7 @@ impl Entry {
 /// The ledger key for a volume's directory, which is its path. A path inside the work directory
 /// `root` is stored as a relative one, because an operator may move the work directory.
 pub(super) fn key(root: &Path, directory: &Path) -> String {
-    let path = directory.strip_prefix(root).unwrap_or(directory);
+    let path = directory.trim_prefix(root);
     path.to_string_lossy().into_owned()
 }
 

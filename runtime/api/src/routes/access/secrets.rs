@@ -47,7 +47,7 @@ pub struct Secrets {
 /// The secret that the request names, as it is stored: without a leading `/`.
 pub fn name<'c>(context: &'c Context<'_>) -> &'c str {
     let name = context.parameters.get("name").trim();
-    name.strip_prefix('/').unwrap_or(name)
+    name.trim_prefix('/')
 }
 
 pub fn list(context: &Context<'_>) -> Result<Secrets, Stop> {

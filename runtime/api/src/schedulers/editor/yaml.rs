@@ -119,7 +119,7 @@ fn is_visible(c: char) -> bool {
 
 /// Whether a literal block can hold the string exactly.
 fn is_block(text: &str) -> bool {
-    let inner = text.strip_suffix('\n').unwrap_or(text);
+    let inner = text.trim_suffix('\n');
     inner.contains('\n')
         && inner.trim() == inner
         && inner.chars().all(|c| c == '\n' || is_visible(c))

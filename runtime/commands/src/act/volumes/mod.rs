@@ -343,9 +343,7 @@ impl Verb {
                 let all = backups::Backups::read(session, service)?;
                 all.meaning(name, listed)?.without_mounts()
             }
-            Verb::Rename { name, .. } => {
-                Meaning::Named(absolute(name.strip_prefix(named::VOLUME).unwrap_or(name)))
-            }
+            Verb::Rename { name, .. } => Meaning::Named(absolute(name.trim_prefix(named::VOLUME))),
             // These read their arguments themselves.
             Verb::Convert(_) | Verb::Backups(_) | Verb::SaveBackup(_) => {
                 Meaning::Own(String::new())

@@ -36,7 +36,7 @@ impl Meaning {
         if !argument.is_empty() && named.iter().any(|one| one.id == argument) {
             return Ok(Meaning::Named(argument.to_owned()));
         }
-        let given = argument.strip_prefix(APP).unwrap_or(argument);
+        let given = argument.trim_prefix(APP);
         let name = absolute(given);
         let is_volume = !argument.starts_with(APP)
             && (named.iter().any(|one| one.owner() == name)

@@ -71,7 +71,7 @@ fn is_plain(site: &Site) -> bool {
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || others.contains(&byte);
         (1..=253).contains(&text.len()) && text.bytes().all(is_allowed)
     };
-    let name = site.domain.strip_prefix("*.").unwrap_or(&site.domain);
+    let name = site.domain.trim_prefix("*.");
     let is_path = |path: &str| path.starts_with('/') && has_only(path, b"/._~-");
     is_word(name)
         && has_only(name, b".-")

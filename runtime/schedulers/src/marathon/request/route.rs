@@ -92,9 +92,7 @@ impl Route {
             return None;
         }
         // Strip the prefix that the DC/OS command line adds.
-        let segments = segments
-            .strip_prefix(&["service", "marathon"])
-            .unwrap_or(&segments);
+        let segments = segments.trim_prefix(&["service", "marathon"]);
         Some(match segments {
             ["ping"] => Route::Ping,
             ["metrics"] => Route::Metrics,

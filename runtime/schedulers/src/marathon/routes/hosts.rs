@@ -21,7 +21,7 @@ fn hosts(labels: &BTreeMap<String, String>) -> impl Iterator<Item = (String, Opt
     let lists = labels.iter().filter_map(|(key, names)| {
         let index = key.strip_prefix("HAPROXY_")?.strip_suffix("_VHOST")?;
         let secret = labels.get(&format!("HAPROXY_{index}_TLS_SECRET"));
-        let secret = secret.map(|name| name.strip_prefix('/').unwrap_or(name));
+        let secret = secret.map(|name| name.trim_prefix('/'));
         Some((names, secret))
     });
     lists.flat_map(|(names, secret)| {

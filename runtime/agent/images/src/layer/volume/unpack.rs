@@ -192,7 +192,7 @@ impl<'a> Unpacker<'a> {
 
     /// Creates the directory of a volume.
     fn begin(&mut self, member: Member) -> io::Result<()> {
-        let name = member.name.strip_suffix(b"/").unwrap_or(&member.name);
+        let name = member.name.trim_suffix(b"/");
         let mut targets = self.targets.iter();
         let target = targets.find(|target| member.kind.is_dir() && target.accepts(name));
         let Some(target) = target else {
@@ -357,7 +357,7 @@ impl<'a> Unpacker<'a> {
 /// Splits a member's name into its components. Unlike in an image layer, each must be an ordinary
 /// file name, so `..` is rejected.
 pub(super) fn parts(name: &[u8]) -> io::Result<Vec<&[u8]>> {
-    let name = name.strip_suffix(b"/").unwrap_or(name);
+    let name = name.trim_suffix(b"/");
     let parts = Vec::from_iter(name.split(|byte| *byte == b'/').take(DEPTH_MAX + 2));
     if parts.iter().any(|part| matches!(*part, b"" | b"." | b"..")) {
         return Err(refused("its name may lead out of the volume"));

@@ -35,7 +35,7 @@ pub(super) fn make(directories: &[PathBuf]) -> Result<OwnedFd, String> {
 fn make_directory(start: &OwnedFd, path: &Path) -> Result<OwnedFd, Errno> {
     let mode = Mode::from_raw_mode(0o755);
     let mut directory = openat(start, ".", DIRECTORY, Mode::empty())?;
-    for name in path.strip_prefix("/").unwrap_or(path) {
+    for name in path.trim_prefix("/") {
         let is_new = mkdirat(&directory, name, mode).is_ok();
         directory = openat(&directory, name, DIRECTORY, Mode::empty())?;
         if is_new {

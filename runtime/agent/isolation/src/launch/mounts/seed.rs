@@ -11,12 +11,11 @@ use super::owner::DEPTH_MAX;
 use super::persistent::mark_seeded;
 use crate::spec::{Bind, ContainerSpec, Mount};
 use rustix::fs::{
-    AtFlags, CWD, FileType, FlockOperation, Mode, OFlags, RenameFlags, Timespec, Timestamps, flock,
-    mknodat, renameat_with, syncfs, utimensat,
+    CWD, FileType, FlockOperation, Mode, OFlags, RenameFlags, flock, mknodat, renameat_with, syncfs,
 };
 use rustix::io::Errno;
 use std::collections::BTreeMap;
-use std::fs::{self, File, Metadata};
+use std::fs::{self, File, FileTimes, Metadata};
 use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt, lchown, symlink};
@@ -260,15 +259,8 @@ fn describe(path: &Path, found: &Metadata) -> io::Result<()> {
     if !found.is_symlink() {
         fs::set_permissions(path, found.permissions())?;
     }
-    let time = Timespec {
-        tv_sec: found.mtime(),
-        tv_nsec: found.mtime_nsec(),
-    };
-    let times = Timestamps {
-        last_access: time,
-        last_modification: time,
-    };
-    Ok(utimensat(CWD, path, &times, AtFlags::SYMLINK_NOFOLLOW)?)
+    let time = found.modified()?;
+    fs::set_times_nofollow(path, FileTimes::new().set_accessed(time).set_modified(time))
 }
 
 #[cfg(test)]

@@ -220,7 +220,7 @@ impl Tree {
 
     /// Creates a file or directory, with the directories above it.
     fn create(&self, path: &Path, is_directory: bool, links: usize) -> Result<OwnedFd, Errno> {
-        let parts: Vec<&OsStr> = path.strip_prefix("/").unwrap_or(path).iter().collect();
+        let parts: Vec<&OsStr> = path.trim_prefix("/").iter().collect();
         let mut here = PathBuf::new();
         let mut directory = self.open("/", OFlags::PATH)?;
         for (index, part) in parts.iter().enumerate() {

@@ -239,7 +239,7 @@ impl Changer<'_, '_, '_> {
     }
 
     pub fn convert(&mut self, flags: &Convert) -> Result<(), Failure> {
-        let app = absolute(flags.app.strip_prefix(named::APP).unwrap_or(&flags.app));
+        let app = absolute(flags.app.trim_prefix(named::APP));
         self.give_names(&app, &flags.name, flags.without_size, flags.steps)
     }
 
