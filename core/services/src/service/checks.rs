@@ -79,7 +79,9 @@ fn eager_interval(task: &Task, check: &HealthCheck, now: Now) -> Duration {
 fn is_in_grace(task: &Task, index: usize, now: Now) -> bool {
     let grace = task.definition.app.health_checks[index].grace_period;
     let is_young = task.started_at.is_none_or(|at| elapsed(at, now) < grace);
-    is_young && task.health[index].first_success.is_none()
+    let health = &task.health[index];
+    // A failure that has counted ends the grace period for good, even if the clock is set back.
+    is_young && health.first_success.is_none() && health.last_failure.is_none()
 }
 
 impl Service {
@@ -228,6 +230,7 @@ impl Service {
         outcome: ProbeOutcome,
         cx: &mut Context<'_>,
     ) -> Option<Duration> {
+        self.correct_start_time(task_id, cx);
         let task = Arc::clone(self.tasks.get(task_id)?);
         let check = &task.definition.app.health_checks[index];
         if !is_probed(&task, index) {
@@ -282,6 +285,18 @@ impl Service {
         });
         self.kill(task_id, KillCause::Unhealthy, cx);
         None
+    }
+
+    /// Moves the start of a task to now if it is in the future, because the clock was set back or a
+    /// previous leader's clock was ahead. Otherwise the task's age would stay zero, and its grace
+    /// period would not end until the clock had caught up.
+    fn correct_start_time(&mut self, task_id: &TaskId, cx: &mut Context<'_>) {
+        let now = cx.now.wall;
+        if let Some(task) = self.tasks.get(task_id)
+            && task.started_at.is_some_and(|at| at > now)
+        {
+            self.update(task_id, cx, |task| task.started_at = Some(now));
+        }
     }
 
     /// Records the health that an agent reported in a task's status, under the one health check of

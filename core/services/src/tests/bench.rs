@@ -23,6 +23,8 @@ pub struct Bench {
     /// The regenerated and the stored entries that [`Self::check_export`] compared last.
     last_exported: [Entries; 2],
     pub now: Now,
+    /// The wall clock's time when the monotonic clock was zero.
+    epoch: Wall,
     pub agents: usize,
     /// The index of the first agent whose resources the test offers to the scheduler.
     pub first_agent: usize,
@@ -105,6 +107,7 @@ impl Bench {
             entries: Entries::new(),
             last_exported: Default::default(),
             now,
+            epoch: now.wall,
             agents: 3,
             first_agent: 0,
             reserved: BTreeMap::new(),
@@ -292,12 +295,18 @@ impl Bench {
         assert_eq!(self.services.deployments(), []);
     }
 
+    /// Sets the wall clock back. The monotonic clock is not affected.
+    pub fn set_clock_back(&mut self, by: Duration) {
+        self.epoch.0 -= by.as_millis() as i64;
+        self.now.wall.0 -= by.as_millis() as i64;
+    }
+
     pub fn wait(&mut self, duration: Duration) {
         let end = self.now.mono + duration;
         for _ in 0..10_000 {
             let due = self.services.deadline().filter(|at| *at <= end);
             let mono = due.unwrap_or(end).max(self.now.mono);
-            let wall = Wall(1_767_225_600_000 + (mono.as_nanos() / 1_000_000) as i64);
+            let wall = Wall(self.epoch.0 + (mono.as_nanos() / 1_000_000) as i64);
             self.now = Now { mono, wall };
             if due.is_none() {
                 return;

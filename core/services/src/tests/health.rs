@@ -51,6 +51,48 @@ fn failures_count_after_the_grace_period_and_get_the_task_killed() {
     assert_eq!(bench.services.deployments(), []);
 }
 
+/// Advances the time by `duration`, and fails every probe meanwhile.
+fn fail_probes_for(bench: &mut Bench, duration: Duration) {
+    let end = bench.now.mono + duration;
+    while bench.now.mono < end {
+        bench.wait(SECOND / 4);
+        bench.answer_probes(500);
+    }
+}
+
+#[test]
+fn a_clock_that_is_behind_adds_at_most_one_grace_period() {
+    for has_new_leader in [false, true] {
+        let mut bench = Bench::new();
+        bench.change(put(&checked(HealthProtocol::Http)));
+        bench.start();
+        fail_probes_for(&mut bench, 5 * SECOND);
+        bench.set_clock_back(3_600 * SECOND);
+        for _ in 0..3 {
+            assert_eq!(bench.view("/web").counts.unhealthy, 0);
+            if has_new_leader {
+                bench.fail_over();
+            }
+            fail_probes_for(&mut bench, 4 * SECOND);
+        }
+        fail_probes_for(&mut bench, 6 * SECOND);
+        assert_eq!(bench.reap(), 1);
+    }
+}
+
+#[test]
+fn a_clock_that_is_behind_does_not_resume_a_grace_period_that_has_ended() {
+    let mut bench = Bench::new();
+    bench.change(put(&checked(HealthProtocol::Http)));
+    bench.start();
+    fail_probes_for(&mut bench, 12 * SECOND);
+    assert_eq!(bench.view("/web").counts.unhealthy, 1);
+    bench.set_clock_back(3_600 * SECOND);
+    bench.fail_over();
+    fail_probes_for(&mut bench, 5 * SECOND);
+    assert_eq!(bench.reap(), 1);
+}
+
 #[test]
 fn a_trial_cluster_probes_no_task_before_it_knows_that_the_task_is_its_own() {
     let mut bench = Bench::new();
