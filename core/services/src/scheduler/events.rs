@@ -233,7 +233,13 @@ impl Services {
     /// Passes an expired timer of the apps to the handler for its kind. Task timers are postponed
     /// until reconciliation is complete.
     pub(super) fn on_timer(&mut self, timer: Timer, turn: &mut Turn<'_>) {
-        // Until then, a trial cluster lists the real cluster's tasks, and must not probe them.
+        // After a pause of the process, timers fire late and in the order of their deadlines. Do
+        // not postpone one of them for a reconciliation that has timed out meanwhile.
+        let timeout = self.shared.timers.at(&Timer::Reconciliation);
+        if timeout.is_some_and(|at| at <= turn.now.mono) {
+            self.on_reconciled();
+        }
+        // A trial cluster must not probe before reconciliation: it lists the real cluster's tasks.
         let is_foreign = matches!(timer, Timer::Check(..)) && self.shared.config.is_trial;
         if (matches!(timer, Timer::Task(_)) || is_foreign) && !self.shared.is_reconciled {
             // The task may already have reached the awaited state. Wait for reconciliation to

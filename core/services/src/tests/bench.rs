@@ -301,6 +301,12 @@ impl Bench {
         self.now.wall.0 -= by.as_millis() as i64;
     }
 
+    /// Advances the time without a step, as if the leader's process were stopped.
+    pub fn pause(&mut self, duration: Duration) {
+        self.now.mono = self.now.mono + duration;
+        self.now.wall.0 += duration.as_millis() as i64;
+    }
+
     pub fn wait(&mut self, duration: Duration) {
         let end = self.now.mono + duration;
         for _ in 0..10_000 {

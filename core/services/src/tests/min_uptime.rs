@@ -99,3 +99,17 @@ fn tasks_that_replace_none_or_have_health_checks_do_not_wait() {
     bench.answer_probes(200);
     assert_eq!(bench.reap(), 3);
 }
+
+#[test]
+fn a_leader_that_was_paused_past_the_reconciliation_timeout_postpones_nothing() {
+    let web = app("/web", 1);
+    let mut bench = deployed(&web);
+    bench.change(put(&with_cmd(&web, "two")));
+    bench.start();
+    bench.elect();
+    bench.wait(MIN_UPTIME + 2 * SECOND);
+    assert_eq!(bench.count("/web", |task| task.awaits_min_uptime), 1);
+    bench.pause(5 * SECOND);
+    bench.wait(Duration::ZERO);
+    assert_eq!(bench.count("/web", |task| task.awaits_min_uptime), 0);
+}
