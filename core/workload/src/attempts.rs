@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use tepui_core::ids::{AgentId, FrameworkId, TaskId};
 use tepui_core::message::scheduler::Call;
 use tepui_core::model::{EndCause, Reason, TaskState, TaskStatus};
-use tepui_core::time::Time;
+use tepui_core::time::{Time, Wall};
 use tepui_core::timers::Timers;
 
 /// How many tasks the first reconciliation of a subscription asks about. The driver asks about the
@@ -55,6 +55,9 @@ pub struct Launch {
     /// Whether a task with this id on another agent does the same work, so that its end counts.
     /// Such tasks exist after a restore from a backup.
     pub adopts_same_id: bool,
+    /// When the command reaches its time limit, if it has one and has started. A task that its
+    /// agent has stopped earlier does not time out, however late that status arrives.
+    pub limit_ends: Option<Wall>,
 }
 
 /// What a status means for a launched task.
@@ -140,8 +143,12 @@ impl<K: Ord + Clone> Default for Attempts<K> {
 
 impl<K: Ord + Clone> Attempts<K> {
     /// Starts following a task, or updates its launch.
-    pub fn track(&mut self, key: K, launch: Launch) {
+    pub fn track(&mut self, key: K, mut launch: Launch) {
         let is_overdue = self.is_overdue(&key);
+        if is_overdue {
+            // The task is killed for the limit that has passed, even if that was raised since.
+            launch.limit_ends = self.tasks[&key].launch.limit_ends;
+        }
         self.tasks.insert(key, Tracked { launch, is_overdue });
     }
 
@@ -165,7 +172,8 @@ impl<K: Ord + Clone> Attempts<K> {
         self.limits.next()
     }
 
-    /// Returns the next task whose limit has passed. If it is killed, it ends as timed out.
+    /// Returns the next task whose limit has passed. If it is killed after
+    /// [`Launch::limit_ends`], it ends as timed out.
     pub fn pop_overdue(&mut self, now: Time) -> Option<K> {
         let key = self.limits.pop_due(now)?;
         self.tasks.get_mut(&key)?.is_overdue = true;
@@ -176,6 +184,13 @@ impl<K: Ord + Clone> Attempts<K> {
     #[must_use]
     pub fn is_overdue(&self, key: &K) -> bool {
         self.tasks.get(key).is_some_and(|task| task.is_overdue)
+    }
+
+    /// Whether the status dates from before the task's [`Launch::limit_ends`].
+    #[must_use]
+    pub fn is_within_limit(&self, key: &K, status: &TaskStatus) -> bool {
+        let task = self.tasks.get(key);
+        task.is_some_and(|task| task.is_within_limit(status))
     }
 
     /// Asks about the tasks whose start is awaited. The master reports a lost launch only on
@@ -241,7 +256,7 @@ impl Tracked {
             _ if has_no_record => self.without_record(),
             S::Finished => Ending::Succeeded,
             _ if status.reason == Some(Reason::MaxCompletionTimeReached) => Ending::TimedOut,
-            S::Killed if self.is_overdue => Ending::TimedOut,
+            S::Killed if self.is_overdue && !self.is_within_limit(status) => Ending::TimedOut,
             _ if was_preempted(status) => Ending::Preempted,
             S::Killed if status.reason == Some(Reason::AgentDraining) => Ending::Drained,
             S::Killed => Ending::Killed,
@@ -265,6 +280,11 @@ impl Tracked {
             exit: status.command_exit().map(i32::from),
             message,
         })
+    }
+
+    fn is_within_limit(&self, status: &TaskStatus) -> bool {
+        let limit_ends = self.launch.limit_ends;
+        limit_ends.is_some_and(|end| status.timestamp < end)
     }
 
     /// The master gives the same answer for a task that never arrived, and for one whose record it

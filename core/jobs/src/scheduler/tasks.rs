@@ -3,6 +3,7 @@
 //! Timeouts use this leader's monotonic clock. After a failover they start again, which delays them
 //! but never makes them early.
 
+use super::edit::later;
 use crate::{Job, JobName, Phase, Run};
 use alloc::collections::BTreeMap;
 use core::time::Duration;
@@ -71,6 +72,10 @@ impl Tasks {
         } else {
             task.unreachable_since = None;
         }
+        let limit_ends = match (attempt.started, job.time_limit) {
+            (Some(started), Some(limit)) => Some(later(started, limit)),
+            _ => None,
+        };
         let launch = Launch {
             task_id: task_id.clone(),
             agent_id: attempt.agent_id.clone(),
@@ -79,6 +84,7 @@ impl Tasks {
             is_awaited: run.phase == Phase::Launched,
             // The id names the job and the scheduled time, so such a task belongs to this run.
             adopts_same_id: true,
+            limit_ends,
         };
         self.attempts.track(task_id.clone(), launch);
         let is_overdue = self.attempts.is_overdue(task_id);
@@ -161,7 +167,8 @@ impl Tasks {
 impl Task {
     fn limit_end(&self, job: &Job, run: &Run, is_overdue: bool) -> Option<Time> {
         match self.phase {
-            Phase::Running if !is_overdue => {
+            // An aborted run is being killed already, and its end must not count as a timeout.
+            Phase::Running if !is_overdue && !run.is_killed => {
                 Some(self.running_since? + job.time_limit? + KILL_MARGIN)
             }
             // Use the time limit that the task was launched with. The unreachable agent enforces

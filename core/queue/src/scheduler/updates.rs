@@ -10,6 +10,7 @@ use core::time::Duration;
 use tepui_core::ids::TaskId;
 use tepui_core::message::scheduler::Call;
 use tepui_core::model::{TaskState, TaskStatus};
+use tepui_core::time::Wall;
 use tepui_workload::attempts::{self, DRAINED, Launch, Progress, short_message};
 
 /// How long after a member's time limit the queue kills it. Normally the agent enforces the limit.
@@ -44,6 +45,7 @@ impl Queue {
     /// Passes what is stored about these ranks of a running member to `attempts`.
     fn track_tasks(&mut self, key: MemberKey, ranks: impl RangeBounds<u32>) {
         let has_started = self.table[&key.id].members[&key.index].started.is_some();
+        let limit_ends = self.limit_ends(key);
         let run = self.cluster.run(key).expect("the member runs");
         for (rank, task) in run.tasks.range(ranks) {
             let launch = Launch {
@@ -53,19 +55,24 @@ impl Queue {
                 is_confirmed: task.has_started || (*rank == 0 && has_started),
                 is_awaited: !has_started,
                 adopts_same_id: false,
+                limit_ends,
             };
             self.attempts.track((key, *rank), launch);
         }
     }
 
+    fn limit_ends(&self, key: MemberKey) -> Option<Wall> {
+        let entry = &self.table[&key.id];
+        let started = entry.members[&key.index].started?;
+        Some(end_of_limit(started, entry.submission().time_limit()?))
+    }
+
     /// Counts the time limit from the member's start, if it has started.
     fn start_limit(&mut self, key: MemberKey) {
-        let entry = &self.table[&key.id];
-        let started = entry.members[&key.index].started;
-        let Some((started, limit)) = started.zip(entry.submission().time_limit()) else {
+        let limit = self.table[&key.id].submission().time_limit();
+        let Some((ends, limit)) = self.limit_ends(key).zip(limit) else {
             return;
         };
-        let ends = end_of_limit(started, limit);
         self.cluster.set_end(key, ends);
         let left = between(self.now.wall, ends).min(limit);
         let overdue = self.now.mono + left + KILL_MARGIN;
@@ -99,6 +106,7 @@ impl Queue {
             }
             Progress::Ended(end) => {
                 self.delay_if_refused(task.id, status);
+                self.withdraw_timeout(MemberKey::of(task), status);
                 let end = self.end_of(&status.task_id, end);
                 self.on_end(task, Some(end));
             }
@@ -160,6 +168,21 @@ impl Queue {
 
     pub(super) fn on_overdue(&mut self, key: MemberKey) {
         self.stop(key, Ending::TimedOut, "The time limit has passed");
+    }
+
+    /// Withdraws the timeout of a single task whose late status shows that it had ended in time. A
+    /// gang's timeout stays, because the queue has killed its other tasks for it.
+    fn withdraw_timeout(&mut self, key: MemberKey, status: &TaskStatus) {
+        let entry = &self.table[&key.id];
+        let end = entry.members[&key.index].end.as_ref();
+        if end.is_some_and(|end| end.how == Ending::TimedOut)
+            && entry.submission().hosts == 1
+            && self.attempts.is_within_limit(&(key, 0), status)
+        {
+            self.edit(key.id, |entry, step| {
+                entry.change(key.index, step, |member| member.end = None);
+            });
+        }
     }
 
     fn on_running(&mut self, task: TaskKey) {

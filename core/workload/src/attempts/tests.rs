@@ -11,6 +11,7 @@ fn tracked(is_confirmed: bool) -> Attempts<u8> {
         is_confirmed,
         is_awaited: !is_confirmed,
         adopts_same_id: false,
+        limit_ends: None,
     };
     let mut attempts = Attempts::default();
     attempts.track(0, launch);

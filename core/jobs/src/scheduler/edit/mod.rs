@@ -220,7 +220,7 @@ impl Edit<'_> {
     }
 }
 
-fn later(at: Wall, by: Duration) -> Wall {
+pub(super) fn later(at: Wall, by: Duration) -> Wall {
     Wall(at.0.saturating_add(millis(by)))
 }
 

@@ -123,6 +123,52 @@ fn a_task_that_outlives_its_time_limit_is_killed() {
 }
 
 #[test]
+fn an_aborted_run_does_not_time_out_while_its_end_is_unreported() {
+    let mut bench = once(|job| job.time_limit = Some(seconds(10)));
+    let task_id = bench.start();
+    bench.request(Request::Kill { name: name("a") }).unwrap();
+    bench.wait(20);
+    // Like the answer to a reconciliation, this status does not say when the task ended.
+    bench.update(&task_id, Killed);
+    assert_eq!(endings(&bench), [(Ending::Killed, None)]);
+}
+
+#[test]
+fn a_task_that_was_stopped_within_its_time_limit_does_not_time_out_if_the_status_is_late() {
+    for (reason, ran_for, expected) in [
+        (None, 9, Ending::Killed),
+        (Some(Reason::AgentDraining), 9, Ending::Preempted),
+        (Some(Reason::ContainerPreempted), 9, Ending::Preempted),
+        (Some(Reason::AgentDraining), 10, Ending::TimedOut),
+    ] {
+        let mut bench = once(|job| job.time_limit = Some(seconds(10)));
+        let task_id = bench.start();
+        bench.wait(ran_for);
+        let status = Arc::new(TaskStatus {
+            reason,
+            ..bench.task_status(&task_id, Killed)
+        });
+        bench.wait(20);
+        bench.event(&Event::Update { status });
+        let end = bench.status("a").runs()[0].attempts[0].end.as_ref();
+        assert_eq!(end.unwrap().how, expected, "{reason:?}");
+    }
+}
+
+#[test]
+fn a_longer_time_limit_does_not_hide_that_a_task_was_killed_for_the_previous_one() {
+    let mut bench = once(|job| (job.time_limit, job.retries) = (Some(seconds(10)), 0));
+    let task_id = bench.start();
+    bench.wait(12);
+    bench.post(Job {
+        time_limit: Some(seconds(100)),
+        ..Job::clone(bench.status("a").job())
+    });
+    bench.update(&task_id, Killed);
+    assert_eq!(endings(&bench), [(Ending::TimedOut, None)]);
+}
+
+#[test]
 fn a_kill_survives_a_failover_and_prevents_retries() {
     let mut bench = once(|_| ());
     let task_id = bench.start();

@@ -113,6 +113,26 @@ fn a_drain_costs_no_retry() {
 }
 
 #[test]
+fn a_member_that_ended_within_its_time_limit_does_not_time_out_if_the_status_is_late() {
+    use Reason::{AgentDraining, ContainerPreempted};
+    use TaskState::{Failed, Killed};
+    for (state, reason, ran_for, expected) in [
+        (Killed, Some(AgentDraining), 90, Ending::Preempted),
+        (Killed, Some(ContainerPreempted), 90, Ending::Preempted),
+        (Killed, None, 90, Ending::Killed),
+        (Failed, None, 90, Ending::Failed),
+        (Killed, Some(AgentDraining), 105, Ending::TimedOut),
+    ] {
+        let mut world = World::new(&[1]);
+        let id = world.submit(work("ann", 1, Some(100)));
+        world.wait(seconds(120));
+        world.status_age_ms = (120 - ran_for) * 1000;
+        world.report(&world.tasks_of(id)[0], state, reason);
+        assert_eq!(ending(&world, id, 0), Some(expected), "{reason:?}");
+    }
+}
+
+#[test]
 fn retries_go_to_other_agents() {
     let mut world = World::new(&[2, 1]);
     let mut submission = array("ann", "1-12");

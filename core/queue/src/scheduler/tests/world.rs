@@ -52,6 +52,8 @@ pub(super) struct World {
     pub(super) closed: Vec<AgentId>,
     /// If this is set, it is the master's answer to every claim.
     pub(super) verdict: Option<ClaimState>,
+    /// How many milliseconds each status has been on its way.
+    pub(super) status_age_ms: i64,
     hosts: BTreeMap<AgentId, Host>,
     used_ids: BTreeSet<TaskId>,
     starting: VecDeque<TaskId>,
@@ -88,6 +90,7 @@ impl World {
             framework: "F",
             closed: Vec::new(),
             verdict: None,
+            status_age_ms: 0,
             hosts: BTreeMap::new(),
             used_ids: BTreeSet::new(),
             starting: VecDeque::new(),
@@ -326,7 +329,7 @@ impl World {
             message: message.to_string(),
             agent_id,
             executor_id: None,
-            timestamp: self.now.wall,
+            timestamp: Wall(self.now.wall.0 - self.status_age_ms),
             update_id: None,
             healthy: None,
             data: Arc::default(),

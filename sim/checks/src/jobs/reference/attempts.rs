@@ -64,7 +64,9 @@ pub(in crate::jobs) struct Launch {
 #[derive(Debug, Default)]
 pub(in crate::jobs) struct Timers {
     pub launched: Time,
-    pub is_overdue: bool,
+    /// Set once the scheduler kills the task for its time limit: when that limit ended, by the
+    /// agent's clock.
+    pub exceeded_limit: Option<Wall>,
     started: Time,
     unreachable: Time,
 }
@@ -73,10 +75,14 @@ impl Timers {
     pub(super) fn new(now: Time) -> Timers {
         Timers {
             launched: now,
-            is_overdue: false,
+            exceeded_limit: None,
             started: now,
             unreachable: now,
         }
+    }
+
+    fn is_timeout(&self, end: &AttemptEnd) -> bool {
+        self.exceeded_limit.is_some_and(|limit| end.at >= limit)
     }
 }
 
@@ -88,7 +94,9 @@ impl OpenRun {
         let timers = &launch.timers;
         let started = self.attempts.last()?.started.map(|_| timers.started);
         match self.phase {
-            Phase::Running if !timers.is_overdue => Some(started? + job.time_limit? + KILLED_AFTER),
+            Phase::Running if timers.exceeded_limit.is_none() && !self.is_killed => {
+                Some(started? + job.time_limit? + KILLED_AFTER)
+            }
             Phase::Unreachable => {
                 let started = started.unwrap_or(timers.unreachable + STARTED_WITHIN);
                 Some(started + launch.agent_limit? + GIVEN_UP_AFTER)
@@ -222,7 +230,7 @@ impl JobModel {
         let is_killed = run.is_killed;
         let (launch, _) = run.current();
         // The scheduler was killing the task anyway.
-        if is_killed || launch.timers.is_overdue {
+        if is_killed || launch.timers.is_timeout(&end) {
             return self.on_task_end(index, end, shared);
         }
         if let Some(status) = launch.report {
@@ -298,7 +306,7 @@ impl JobModel {
     fn on_task_end(&mut self, index: usize, mut end: AttemptEnd, shared: &mut Shared) {
         let run = &mut self.runs[index];
         let (launch, _) = run.current();
-        if matches!(end.how, Ending::Killed | Ending::Preempted) && launch.timers.is_overdue {
+        if matches!(end.how, Ending::Killed | Ending::Preempted) && launch.timers.is_timeout(&end) {
             end.how = Ending::TimedOut;
         }
         if !matches!(end.how, Ending::Succeeded | Ending::Preempted) {

@@ -20,6 +20,7 @@ pub(super) use requests::{IDS_KEPT, INVALID, Plans};
 pub(super) use timetable::{Plan, Start, local_text};
 pub(super) use windows::NO_OFFER;
 
+use super::millis;
 use super::model::read_id;
 use attempts::Timers;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -119,7 +120,7 @@ impl Reference {
             if let Some(launch) = &run.launch
                 && run.phase != Phase::AwaitingReport
             {
-                let must_end = run.is_killed || launch.timers.is_overdue;
+                let must_end = run.is_killed || launch.timers.exceeded_limit.is_some();
                 let is_killed = must_end && run.phase != Phase::Unreachable;
                 tasks.insert(&launch.task_id, (Some(&launch.agent_id), is_killed));
             }
@@ -196,13 +197,18 @@ impl Reference {
     }
 
     fn on_limit(&mut self, task_id: &TaskId) {
-        for run in self.jobs.values_mut().flat_map(|model| &mut model.runs) {
-            if let Some(launch) = &mut run.launch
-                && launch.task_id == *task_id
-                && run.phase == Phase::Running
-            {
-                launch.timers.is_overdue = true;
-                return;
+        for model in self.jobs.values_mut() {
+            for run in &mut model.runs {
+                if let Some(launch) = &mut run.launch
+                    && launch.task_id == *task_id
+                    && run.phase == Phase::Running
+                {
+                    let started = run.attempts.last().and_then(|attempt| attempt.started);
+                    let started = started.expect("the command runs");
+                    let limit = model.job.time_limit.expect("the limit has passed");
+                    launch.timers.exceeded_limit = Some(Wall(started.0 + millis(limit)));
+                    return;
+                }
             }
         }
         self.change_run(task_id, JobModel::time_out);
