@@ -41,9 +41,11 @@
 pub mod model;
 mod simulated;
 mod teams;
+mod wait;
 
 pub(crate) use simulated::SimulatedOperator;
 pub(crate) use simulated::place::PlaceOperator;
 pub use simulated::script::{Script, definition, is_broken, overview, services_of};
 pub(crate) use simulated::site::{MountingJobs, SiteOperator};
 pub(crate) use teams::{GreedyQueue, Teams};
+pub use wait::Wait;

@@ -4,6 +4,7 @@ mod hosts;
 mod inputs;
 mod programs;
 mod requests;
+mod waits;
 
 use tepui_sim::check;
 use tepui_sim::run::{Options, Plan, Run, Verdict};

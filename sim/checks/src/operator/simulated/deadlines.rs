@@ -8,6 +8,7 @@ use super::checks::{NOTICED_WITHIN, has_processes, has_user};
 use super::observe::has_volume;
 use super::rescuable::Rescuable;
 use super::{Context, LOOK_EVERY, SimulatedOperator};
+use crate::operator::Wait;
 use crate::operator::model::Verdict;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -79,7 +80,7 @@ struct InService {
 #[derive(Debug, Default)]
 pub(super) struct Deadlines {
     /// How long each duty has been due and possible.
-    waited: BTreeMap<Duty, Duration>,
+    waited: BTreeMap<Duty, Wait>,
     /// By the host's name.
     in_service: BTreeMap<String, InService>,
     term: Option<u64>,
@@ -203,18 +204,21 @@ impl SimulatedOperator {
         let earlier = std::mem::take(&mut self.deadlines.waited);
         for (duty, limit) in due {
             let (probe, invariant) = duty.names();
-            let waited = match earlier.get(&duty) {
-                Some(waited) => *waited + LOOK_EVERY,
+            let wait = match earlier.get(&duty).copied() {
+                Some(mut wait) => {
+                    wait.advance(LOOK_EVERY, limit);
+                    wait
+                }
                 None => {
                     cx.probe(probe);
-                    Duration::ZERO
+                    Wait::new(limit)
                 }
             };
-            if waited > limit {
+            if let Some(waited) = wait.overdue_after() {
                 let found = format!("{duty:?} has been due and possible for {waited:?}");
                 return Err((invariant, found));
             }
-            self.deadlines.waited.insert(duty, waited);
+            self.deadlines.waited.insert(duty, wait);
         }
         Ok(())
     }
