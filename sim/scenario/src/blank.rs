@@ -3,7 +3,7 @@
 //! People leave `faults:` behind when they comment out its entries. The YAML parser refuses that,
 //! and its only option for it would also turn a forgotten string into an empty one.
 
-use serde::de::value::{MapDeserializer, SeqDeserializer};
+use serde::de::value::{self, MapDeserializer, SeqDeserializer};
 use serde::de::{
     DeserializeSeed, Deserializer, EnumAccess, Error, MapAccess, SeqAccess, VariantAccess, Visitor,
 };
@@ -30,10 +30,12 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for Collection<V> {
 
     fn visit_none<E: Error>(self) -> Result<V::Value, E> {
         let nothing = iter::empty::<((), ())>();
-        match self.0 {
+        let empty: Result<_, value::Error> = match self.0 {
             Kind::List => self.1.visit_seq(SeqDeserializer::new(iter::empty::<()>())),
             Kind::Map | Kind::Struct(..) => self.1.visit_map(MapDeserializer::new(nothing)),
-        }
+        };
+        // The parser's own error for a missing field would have the line of the enclosing key.
+        empty.map_err(E::custom)
     }
 
     fn visit_some<D: Deserializer<'de>>(self, value: D) -> Result<V::Value, D::Error> {
@@ -72,6 +74,10 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for BlankAsEmpty<D> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, D::Error> {
+        if name == "Location" {
+            // The parser supplies this part of a `Spanned`, and only as a struct.
+            return self.0.deserialize_struct(name, fields, visitor);
+        }
         let kind = Kind::Struct(name, fields);
         self.0.deserialize_option(Collection(kind, visitor))
     }

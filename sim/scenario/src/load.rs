@@ -317,6 +317,9 @@ mod tests {
         let bad = fails("faults:\n  - { at: 5s, crsh: leader }\n");
         assert_eq!(bad.line, Some(2));
         assert!(bad.message.contains("did you mean 'crash'?"), "{bad}");
+        // The parser words a list of two names differently.
+        let bad = fails("cluster: { clock: { skwe: 1s } }");
+        assert!(bad.message.contains("did you mean 'skew'?"), "{bad}");
     }
 
     #[test]

@@ -135,11 +135,12 @@ fn explain(message: &str, values_max: usize) -> String {
                 framework id, use the workload `replicated: { logic: NAME, instances: 2 }`"
             .to_owned();
     }
-    let known = message.split_once("expected one of ").map(|(_, list)| list);
-    let (Some(unknown), Some(known)) = (unknown, known) else {
+    let known = message.split_once("`, expected ").map(|(_, list)| list);
+    let (true, Some(unknown), Some(known)) = (message.contains("unknown "), unknown, known) else {
         return plain(message);
     };
-    let known = known.split(',').map(|word| word.trim_matches([' ', '`']));
+    // Each name in the list is between backticks.
+    let known = known.split('`').skip(1).step_by(2);
     match nearest(unknown, known) {
         Some(near) => format!("{message}; did you mean '{near}'?"),
         None => message.to_owned(),
