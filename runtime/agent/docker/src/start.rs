@@ -205,7 +205,7 @@ impl Engine {
             client.start_container(name, None).await
         });
         started.await?;
-        self.observe(name, output, Some(pieces)).await
+        self.observe(name, output, pieces).await
     }
 
     /// Inspects a container that has been started, and from then on tracks its output and its exit.

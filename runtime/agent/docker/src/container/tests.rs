@@ -12,7 +12,7 @@ fn build(container: &Value, command: &Value, rules: &Rules) -> Result<Container,
         memory_bytes: 64 << 20,
         memory_max_bytes: Some(64 << 20),
         host_memory_bytes: 1 << 30,
-        ports: Vec::from([31_000..=31_005]),
+        ports: vec![31_000..=31_002, 31_003..=31_005],
         ..Resources::default()
     };
     build_with(container, command, rules, &resources)

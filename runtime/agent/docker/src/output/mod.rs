@@ -17,6 +17,7 @@ use bollard::query_parameters::{AttachContainerOptions, LogsOptions};
 use files::Files;
 use futures_util::{Stream, StreamExt};
 use parking_lot::Mutex;
+use std::future::ready;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
@@ -125,7 +126,7 @@ impl Output {
             pause = (pause * 2).min(PAUSE_MAX);
             next = match self.reopen(engine, name, broke_off).await {
                 Err(error) if error.is_missing() => return,
-                reopened => reopened.ok(),
+                reopened => reopened.unwrap_or(None),
             };
         }
     }
@@ -174,7 +175,7 @@ impl Output {
         engine: &Engine,
         name: &str,
         broke_off: Option<SystemTime>,
-    ) -> Result<(Pieces, bool), Error> {
+    ) -> Result<Option<(Pieces, bool)>, Error> {
         let restart = move |files: &mut Files| files.restart(broke_off);
         let since = self.on_files(restart).await.unwrap_or(0);
         let options = LogsOptions {
@@ -186,14 +187,15 @@ impl Output {
             ..LogsOptions::default()
         };
         let client = engine.client(ACTION).await?;
-        let mut log = client.logs(name, Some(options)).peekable();
+        let log = client.logs(name, Some(options));
+        let mut log = log.take_while(|piece| ready(!is_damage(piece))).peekable();
         let refused = match Pin::new(&mut log).peek().await {
             Some(Err(error)) => Error::new(ACTION, error),
-            _ => return Ok((Box::pin(log), true)),
+            _ => return Ok(Some((Box::pin(log), true))),
         };
         match refused {
             Error::Refused { status, .. } if status == NOT_IMPLEMENTED => {
-                Ok((attach(engine, name).await?, false))
+                Ok(attach(engine, name).await?.map(|pieces| (pieces, false)))
             }
             refused => Err(refused),
         }
@@ -211,18 +213,28 @@ impl Output {
     }
 }
 
+/// Whether the engine reports that it cannot read the rest of its log. It uses a type of frame that
+/// the client library rejects. Another attempt would fail at the same place.
+fn is_damage(piece: &Result<LogOutput, ClientError>) -> bool {
+    matches!(piece, Err(ClientError::IOError { err }) if err.kind() == io::ErrorKind::InvalidData)
+}
+
 /// Attaches to a container's output. Attaching before it starts ensures that nothing is missed.
-pub(crate) async fn attach(engine: &Engine, name: &str) -> Result<Pieces, Error> {
+/// `None` if the output must be read from the engine's log.
+pub(crate) async fn attach(engine: &Engine, name: &str) -> Result<Option<Pieces>, Error> {
     let options = AttachContainerOptions {
         stream: true,
         stdout: true,
         stderr: true,
         ..AttachContainerOptions::default()
     };
-    let attached = engine
-        .call("attach to a container", async |client| {
-            client.attach_container(name, Some(options)).await
-        })
-        .await?;
-    Ok(attached.output)
+    let attached = engine.call("attach to a container", async |client| {
+        match client.attach_container(name, Some(options)).await {
+            // The library inspects the container to choose the framing, and rejects the state that
+            // Podman 4.0 and 4.1 report at this point.
+            Err(ClientError::JsonDataError { .. }) => Ok(None),
+            attached => Ok(Some(attached?.output)),
+        }
+    });
+    attached.await
 }

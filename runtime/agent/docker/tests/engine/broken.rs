@@ -13,6 +13,22 @@ use tepui_mesos::json;
 const VERSION: &str = "HTTP/1.1 200 OK\r\nContent-Length: 22\r\n\r\n{\"ApiVersion\": \"1.41\"}";
 const NO_IMAGE: &str = "HTTP/1.1 404 Not Found\r\nContent-Length: 2\r\n\r\n{}";
 
+macro_rules! ok {
+    ($body:literal) => {
+        concat!("HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n", $body)
+    };
+}
+
+const EXITED: &str = ok!(r#"{"Id": "1", "State": {"Status": "exited", "ExitCode": 7}}"#);
+
+fn sandbox(directory: &Path) -> Sandbox {
+    Sandbox {
+        directory: directory.to_owned(),
+        record: directory.join("record"),
+        rotated: None,
+    }
+}
+
 fn container() -> Container {
     let task = Task {
         container_id: "a",
@@ -95,11 +111,7 @@ async fn a_hanging_engine_delays_nothing_for_long() {
     let pull = engine.pull(&container(), &Logins::default()).done().await;
     assert!(matches!(pull, Err(Error::Timeout { .. })));
     let directory = tempfile::tempdir().unwrap();
-    let sandbox = Sandbox {
-        directory: directory.path().to_owned(),
-        record: directory.path().join("record"),
-        rotated: None,
-    };
+    let sandbox = sandbox(directory.path());
     let start = engine.start(container(), sandbox).await;
     assert!(matches!(start, Err(Error::Timeout { .. })));
 }
@@ -177,11 +189,6 @@ async fn a_pull_that_breaks_off_or_stalls_fails_and_a_dropped_one_is_cancelled()
 
 #[tokio::test]
 async fn a_status_that_a_restarted_engine_has_made_up_is_no_success() {
-    macro_rules! ok {
-        ($body:literal) => {
-            concat!("HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n", $body)
-        };
-    }
     let exited = ok!(
         r#"{"Id": "1", "State": {"Status": "exited", "Running": false,
         "ExitCode": 0, "FinishedAt": "2020-01-01T00:00:00.123456789Z"}}"#
@@ -195,11 +202,7 @@ async fn a_status_that_a_restarted_engine_has_made_up_is_no_success() {
             _ => Answer::Bytes(ok!("")),
         });
         let directory = tempfile::tempdir().unwrap();
-        let sandbox = Sandbox {
-            directory: directory.path().to_owned(),
-            record: directory.path().join("record"),
-            rotated: None,
-        };
+        let sandbox = sandbox(directory.path());
         let engine = Engine::connect(&fake.socket(), "me");
         let end = engine.resume("a", sandbox).await.unwrap().wait().await;
         assert_eq!(end.status, status, "{end:?}");
@@ -249,4 +252,58 @@ async fn an_upgraded_engine_that_rejects_the_version_is_asked_again() {
         assert!(start.elapsed() < Duration::from_secs(60), "{error}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
+}
+
+#[tokio::test]
+async fn a_damaged_log_does_not_delay_the_end() {
+    let log = ok!("\x01\0\0\0\0\0\0\x232020-01-01T00:00:00.000000000Z one\n\
+         \x03\0\0\0\0\0\0\x05Error");
+    let fake = Fake::start(move |line| match line {
+        line if line.contains("/version") => Answer::Bytes(ok!(r#"{"ApiVersion": "1.41"}"#)),
+        line if line.contains("/mesos-a/json") => Answer::Bytes(EXITED),
+        line if line.contains("/logs") => Answer::Bytes(log),
+        _ => Answer::Bytes(ok!("")),
+    });
+    let directory = tempfile::tempdir().unwrap();
+    let timeouts = Timeouts {
+        end: Duration::from_hours(1),
+        ..Timeouts::default()
+    };
+    let engine = Engine::connect_with(&fake.socket(), "me", timeouts);
+    let running = engine.resume("a", sandbox(directory.path())).await.unwrap();
+    let end = tokio::time::timeout(Duration::from_secs(60), running.wait()).await;
+    assert_eq!(end.unwrap().status, Some(7));
+    let stdout = std::fs::read_to_string(directory.path().join("stdout"));
+    assert_eq!(stdout.unwrap(), "one\n");
+}
+
+#[tokio::test]
+async fn a_container_starts_although_podman_calls_it_initialized() {
+    static IS_STARTED: AtomicBool = AtomicBool::new(false);
+    let created = "HTTP/1.1 201 Created\r\nConnection: close\r\nContent-Length: 27\r\n\r\n\
+                   {\"Id\": \"1\", \"Warnings\": []}";
+    let upgraded = "HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\
+                    Content-Type: application/vnd.docker.raw-stream\r\n\r\n";
+    let log = ok!("\x01\0\0\0\0\0\0\x232020-01-01T00:00:00.000000000Z one\n");
+    let fake = Fake::start(move |line| match line {
+        line if line.contains("/version") => Answer::Bytes(ok!(r#"{"ApiVersion": "1.40"}"#)),
+        line if line.contains("/create") => Answer::Hang(created),
+        line if line.contains("/attach") => Answer::Hang(upgraded),
+        line if line.contains("/start") => {
+            IS_STARTED.store(true, Ordering::SeqCst);
+            Answer::Bytes(ok!(""))
+        }
+        line if line.contains("/mesos-a/json") => match IS_STARTED.load(Ordering::SeqCst) {
+            true => Answer::Bytes(EXITED),
+            false => Answer::Bytes(ok!(r#"{"State": {"Status": "initialized"}}"#)),
+        },
+        line if line.contains("/logs") => Answer::Bytes(log),
+        _ => Answer::Bytes(ok!("{}")),
+    });
+    let directory = tempfile::tempdir().unwrap();
+    let engine = Engine::connect(&fake.socket(), "me");
+    let running = engine.start(container(), sandbox(directory.path())).await;
+    assert_eq!(running.unwrap().wait().await.status, Some(7));
+    let stdout = std::fs::read_to_string(directory.path().join("stdout"));
+    assert_eq!(stdout.unwrap(), "one\n");
 }

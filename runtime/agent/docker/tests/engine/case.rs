@@ -67,7 +67,7 @@ impl Case {
                 memory_bytes: 64 << 20,
                 memory_max_bytes: Some(64 << 20),
                 processes_max: Some(100),
-                ports: Vec::from([31_000..=31_009]),
+                ports: vec![31_000..=31_004, 31_005..=31_009],
                 ..Resources::default()
             },
             _turn: turn,
