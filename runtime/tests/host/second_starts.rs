@@ -16,6 +16,7 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
 use tepui_check::skip;
 use tepui_testkit::docker::Engine;
 
@@ -212,8 +213,10 @@ fn a_docker_task_that_is_killed_as_it_starts_is_not_started_again() {
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("socket");
     // The last step of a start is to inspect the running container.
+    static IS_STARTED: AtomicBool = AtomicBool::new(false);
     let gate = forward(&socket, engine.socket(), |request| {
-        request.starts_with("GET ") && request.contains("/containers/mesos-")
+        let is_started = IS_STARTED.fetch_or(request.contains("/start"), Ordering::SeqCst);
+        is_started && request.starts_with("GET ") && request.contains("/containers/mesos-")
     });
     let flag = format!("--docker_socket={}", socket.display());
     let mut bench = Bench::new(&[&flag]);

@@ -1,7 +1,7 @@
 //! One engine for all tests, in its own namespaces, so that the host's network stays as it is.
 
+use bollard::Docker;
 use bollard::query_parameters::CreateImageOptions;
-use bollard::{API_DEFAULT_VERSION, Docker};
 use futures_util::StreamExt;
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 use std::fs;
@@ -97,8 +97,10 @@ impl Host {
     }
 
     pub fn client(&self) -> Docker {
-        let socket = self.socket();
-        Docker::connect_with_unix(socket.to_str().unwrap(), 600, API_DEFAULT_VERSION).unwrap()
+        // Without a version in its requests, so that every engine accepts them.
+        let address = format!("unix://{}", self.socket().display());
+        let client = Docker::connect_with_host(&address).unwrap();
+        client.with_timeout(Duration::from_mins(10))
     }
 
     /// Stops the engine. It stays down until [`Host::start_again`], so that no health check can

@@ -3,7 +3,6 @@
 use crate::case::{Case, connect};
 use crate::until;
 use bollard::query_parameters::CreateContainerOptions;
-use bollard::{API_DEFAULT_VERSION, Docker};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::fs;
@@ -206,9 +205,7 @@ async fn a_start_is_repeated_only_if_the_same_engine_has_not_begun_it() {
             name: Some(String::from("mesos-created-a")),
             ..CreateContainerOptions::default()
         };
-        let socket = case.host.socket().display().to_string();
-        let client = Docker::connect_with_unix(&socket, 120, API_DEFAULT_VERSION).unwrap();
-        let client = client.negotiate_version().await.unwrap();
+        let client = case.host.client();
         let created = client.create_container(Some(options), serde_json::from_value(body).unwrap());
         created.await.unwrap();
         if is_restarted {

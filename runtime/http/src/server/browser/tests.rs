@@ -12,7 +12,7 @@ fn guard() -> Guard {
 fn status(guard: &Guard, method: Method, target: &str, headers: &[(&str, &str)]) -> u16 {
     let mut request = Request::builder().method(method).uri(target);
     for (name, value) in headers {
-        request = request.header(*name, *value);
+        request = request.header(*name, value.as_bytes());
     }
     let (head, ()) = request.body(()).unwrap().into_parts();
     match guard.pass(&head) {

@@ -49,7 +49,7 @@ mod tests {
         assert_eq!(read.lose, ["rack=r1".parse().unwrap()]);
         assert_eq!(read.grow, ["web+2".parse().unwrap()]);
         let bad = read_changes("c.yaml", "loose: [rack=r1]\n").unwrap_err();
-        assert!(bad.to_string().starts_with("c.yaml: "), "{bad}");
+        assert!(bad.to_string().starts_with("c.yaml, line 1: "), "{bad}");
         let bad = read_changes("c.yaml", "grow: [web]\n").unwrap_err();
         assert!(bad.to_string().contains("grow: 'web'"), "{bad}");
     }
