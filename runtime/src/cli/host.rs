@@ -163,18 +163,14 @@ pub fn start(flags: &StartFlags) -> Result<ExitCode, Failure> {
         return Ok(owners::prepare(&directory, role));
     }
     let host = Host::open(&directory)?;
-    host.config
-        .components
-        .contains_key(&role)
-        .then_some(())
-        .ok_or_else(|| {
-            let name = role.name();
-            let file = directory.join(config::FILE);
-            Failure::usage(format!(
-                "this host runs no {name}: {} has no [{name}]",
-                file.display()
-            ))
-        })?;
+    host.config.components.contains_key(&role).ok_or_else(|| {
+        let name = role.name();
+        let file = directory.join(config::FILE);
+        Failure::usage(format!(
+            "this host runs no {name}: {} has no [{name}]",
+            file.display()
+        ))
+    })?;
     let lacks_names = names::pending(&host).is_some();
     if role == Role::Master && (!host.is_member() || lacks_names) {
         return here::new_master(host);

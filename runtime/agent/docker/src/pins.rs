@@ -49,10 +49,8 @@ enum Pin<'a> {
 impl Pins {
     /// The pins of the container whose record file is `record`. Creates nothing on disk yet.
     pub(crate) fn beside(record: &Path) -> Pins {
-        let mut directory = record.as_os_str().to_owned();
-        directory.push(format!(".{ENDING}"));
         Pins {
-            directory: directory.into(),
+            directory: record.with_added_extension(ENDING),
         }
     }
 

@@ -1,6 +1,5 @@
 //! The user as which HAProxy serves connections, and the directory to which it is confined.
 
-use super::file::beside;
 use nix::libc::{EINVAL, EPERM};
 use nix::unistd::{Group, User, geteuid};
 use rustix::thread::{CapabilitySet, capabilities};
@@ -128,7 +127,7 @@ pub fn chroot(own_output: Option<&Path>) -> Option<String> {
 }
 
 fn create_worker_directory(output: &Path) -> Option<PathBuf> {
-    let directory = beside(output, ".chroot");
+    let directory = output.with_added_extension("chroot");
     fs::create_dir_all(&directory).ok()?;
     // Workers run as another user, and an agent's umask would keep them from the sockets.
     fs::set_permissions(&directory, Permissions::from_mode(0o755)).ok()?;

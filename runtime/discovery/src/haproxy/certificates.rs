@@ -4,7 +4,7 @@
 //! Files are named after a digest of their content. So a new certificate changes the configuration,
 //! and the files of the running configuration stay valid until the new configuration is loaded.
 
-use super::file::{self, beside, digest};
+use super::file::{self, digest};
 use super::model::{Claim, Model, wildcard_of};
 use super::secrets::{self, Certificate, Secrets};
 use super::warnings::Warnings;
@@ -70,7 +70,7 @@ impl Certificates {
         let (found, secrets) = watch::channel(Secrets::new());
         let mut task = JoinSet::new();
         task.spawn_boxed(secrets::follow(scheduler, names, found));
-        let directory = beside(output, ".tls");
+        let directory = output.with_added_extension("tls");
         let served = fs::read(directory.join(SERVED)).unwrap_or_default();
         Certificates {
             served: serde_json::from_slice(&served).unwrap_or_default(),

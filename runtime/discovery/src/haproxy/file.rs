@@ -10,13 +10,6 @@ use tokio::process::Command;
 /// The timeout for a command that checks HAProxy's configuration or reloads HAProxy.
 pub const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// `path` with a suffix appended.
-pub fn beside(path: &Path, ending: &str) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(ending);
-    PathBuf::from(name)
-}
-
 /// A collision-resistant hash of `bytes`: the first 16 bytes of their SHA-256, in hexadecimal.
 pub fn digest(bytes: &[u8]) -> String {
     let digest = ring::digest::digest(&ring::digest::SHA256, bytes);
@@ -47,7 +40,7 @@ pub(crate) async fn run(command: &mut Command) -> Result<(), String> {
 
 /// Writes a new configuration next to `path`, and returns the new file's path.
 pub(crate) fn write_new(path: &Path, text: &str) -> Result<PathBuf, String> {
-    let new = beside(path, ".new");
+    let new = path.with_added_extension("new");
     let failed = |error: io::Error| format!("cannot write {}: {error}", new.display());
     path.parent()
         .map_or(Ok(()), fs::create_dir_all)

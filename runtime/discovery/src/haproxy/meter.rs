@@ -5,7 +5,6 @@
 //! connects to each worker before the worker is replaced, and disconnects only after it has read
 //! the worker's final counts.
 
-use super::file::beside;
 use super::model::{Counters, Model};
 use crate::source::{Requests, Scheduler, Traffic};
 use std::collections::BTreeMap;
@@ -69,7 +68,7 @@ struct Worker {
 impl Meter {
     pub fn start(scheduler: Arc<Scheduler>, output: &Path, runs_haproxy: bool) -> Meter {
         let shared = Arc::new(Shared {
-            socket: beside(output, ".stats"),
+            socket: output.with_added_extension("stats"),
             backends: parking_lot::Mutex::default(),
             workers: Mutex::default(),
         });

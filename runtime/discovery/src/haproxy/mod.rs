@@ -349,7 +349,7 @@ async fn serve(flags: Flags) -> Result<(), String> {
 /// Waits until no other process manages the HAProxy of this configuration file. After an agent's
 /// restart, the previous agent's child may still be running.
 async fn lock(output: &Path) -> Result<File, String> {
-    let path = file::beside(output, ".lock");
+    let path = output.with_added_extension("lock");
     let failed = |error: std::io::Error| format!("cannot lock {}: {error}", path.display());
     (path.parent().map_or(Ok(()), std::fs::create_dir_all)).map_err(failed)?;
     let file = File::create(&path).map_err(failed)?;

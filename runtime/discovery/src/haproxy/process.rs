@@ -3,7 +3,7 @@
 //! On a reload, the master passes the listening sockets to a new worker, so no connection is
 //! refused. The old worker ends when its connections have ended.
 
-use super::file::{COMMAND_TIMEOUT, beside};
+use super::file::COMMAND_TIMEOUT;
 use super::version::cannot_run;
 use rustix::process::{Pid, Signal, kill_process};
 use std::path::{Path, PathBuf};
@@ -103,7 +103,7 @@ impl Process {
         Process {
             program: program.to_owned(),
             config: config.to_owned(),
-            socket: beside(config, ".sock"),
+            socket: config.with_added_extension("sock"),
             child: None,
             pid: None,
             is_detached: false,

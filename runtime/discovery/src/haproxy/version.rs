@@ -40,7 +40,7 @@ impl Features {
         let version = Version::of(program).await?;
         let mut keeps_idle_connections = true;
         if version.is_some_and(|version| version < COMPLETE) {
-            let probe = file::write_new(&file::beside(output, ".probe"), PROBE)?;
+            let probe = file::write_new(&output.with_added_extension("probe"), PROBE)?;
             keeps_idle_connections = file::check(program, &probe).await.is_ok();
             let _ = std::fs::remove_file(probe);
         }

@@ -127,8 +127,7 @@ impl Files {
 }
 
 fn write_mark(sandbox: &Sandbox, mark: &Mark) -> io::Result<()> {
-    let mut new = sandbox.record.clone().into_os_string();
-    new.push(".new");
+    let new = sandbox.record.with_added_extension("new");
     fs::write(&new, serde_json::to_vec(mark)?)?;
     fs::rename(&new, &sandbox.record)
 }

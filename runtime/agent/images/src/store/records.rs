@@ -8,7 +8,7 @@ use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-const NEW: &str = ".new";
+const NEW: &str = "new";
 
 /// Reads a record. `None` if the file is missing or damaged.
 pub(super) fn read<T: DeserializeOwned>(path: &Path) -> Option<T> {
@@ -24,11 +24,10 @@ pub(super) fn write<T: Serialize>(path: &Path, record: &T) -> io::Result<()> {
 }
 
 fn write_new<T: Serialize>(path: &Path, record: &T) -> io::Result<(File, PathBuf)> {
-    let mut new = path.as_os_str().to_owned();
-    new.push(NEW);
+    let new = path.with_added_extension(NEW);
     let mut file = File::create(&new)?;
     file.write_all(&serde_json::to_vec(record)?)?;
-    Ok((file, new.into()))
+    Ok((file, new))
 }
 
 /// Syncs the directory that contains `path`, so that a rename to `path` survives a crash.

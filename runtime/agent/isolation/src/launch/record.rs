@@ -4,7 +4,6 @@ use super::Explain;
 use super::attend::Exit;
 use crate::spec::{PidFile, Process};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
-use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::MetadataExt;
@@ -134,9 +133,7 @@ pub(super) fn write_status(path: &Path, exit: Exit) -> io::Result<()> {
 /// The temporary name under which a file is written, so that readers never see it half written. No
 /// fsync is needed, because no container survives a power failure.
 fn unfinished(path: &Path) -> PathBuf {
-    let mut fresh = OsString::from(path);
-    fresh.push(".new");
-    fresh.into()
+    path.with_added_extension("new")
 }
 
 #[cfg(test)]

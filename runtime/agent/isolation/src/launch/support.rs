@@ -136,9 +136,7 @@ fn try_all(places: &ImagePlaces, ids: IdMap) -> BTreeMap<Part, String> {
     ];
     parts.extend(namespaces.map(|(part, kind)| (part, explain(unshare(kind)))));
     let filters = Path::new("/proc/sys/kernel/seccomp/actions_avail").exists();
-    let filters = filters
-        .then_some(())
-        .ok_or("the kernel was built without Seccomp filters");
+    let filters = filters.ok_or("the kernel was built without Seccomp filters");
     parts.push((Part::Seccomp, filters.map_err(str::to_owned)));
     let missing = parts
         .into_iter()

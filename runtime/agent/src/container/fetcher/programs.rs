@@ -11,6 +11,7 @@ use crate::container::share::Share;
 use crate::container::start::wait;
 use rustix::process::{Pid, Resource, Signal, getrlimit, kill_process};
 use std::fs::File;
+use std::mem::DropGuard;
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::slice;
@@ -130,18 +131,6 @@ impl Drop for Confined {
     }
 }
 
-/// Kills a program, with its supervisor, unless it has ended.
-struct KillOnDrop(Option<Pid>);
-
-impl Drop for KillOnDrop {
-    fn drop(&mut self) {
-        if let Some(pid) = self.0 {
-            // Ignore errors, because the program may have exited already.
-            let _ = kill_process(pid, Signal::KILL);
-        }
-    }
-}
-
 impl Fetch {
     /// Runs a program in the sandbox, and returns its exit status. Its stderr goes to the sandbox's
     /// `stderr`, as in Mesos.
@@ -194,10 +183,16 @@ impl Fetch {
         let child = started.map_err(|error| format!("cannot run {program}: {error}"))?;
         drop(launch.command);
         let pid = i32::try_from(child.pid).ok().and_then(Pid::from_raw);
-        let mut running = KillOnDrop(pid);
+        // Kills the program, with its supervisor, unless it has ended.
+        let mut running = DropGuard::new(pid, |pid| {
+            if let Some(pid) = pid {
+                // Ignore errors, because the program may have exited already.
+                let _ = kill_process(pid, Signal::KILL);
+            }
+        });
         wait(launch.report, &self.stop)?;
         let status = child.exited.await;
-        running.0 = None;
+        *running = None;
         status.map_err(|_| format!("{program} exited with an unknown status"))
     }
 
