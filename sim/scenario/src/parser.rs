@@ -20,7 +20,7 @@ pub struct YamlError {
 const WHOLE: &str = "a whole number from 0 on, without a unit";
 
 /// Phrases in the parser's error messages, each with the plainer phrase that replaces it.
-const WORDS: [(&str, &str); 17] = [
+const WORDS: [(&str, &str); 19] = [
     (
         "cannot deserialize null into string; use Option<String>",
         "a value is missing: write one, or remove its key",
@@ -33,6 +33,14 @@ const WORDS: [(&str, &str); 17] = [
     (
         "expected mapping start",
         "expected keys, as in { key: value }",
+    ),
+    (
+        "invalid type: unit variant, expected newtype variant",
+        "expected keys, as in { key: value }",
+    ),
+    (
+        "use from_str_multiple or from_str_multiple_with_options",
+        "remove the line --- that follows the first",
     ),
     ("expected sequence start", "expected a list, as in [a, b]"),
     ("expected sequence end", "the list has too many entries"),
@@ -118,7 +126,8 @@ pub fn read_yaml<T: DeserializeOwned>(text: &str, values_max: usize) -> Result<T
 
 /// Adds a suggestion to the parser's error message, if a key is misspelt or was removed.
 fn explain(message: &str, values_max: usize) -> String {
-    if message.contains("budget breached") || message.contains("alias replay") {
+    let limits = ["budget breached", "alias replay", "recursion limit"];
+    if limits.iter().any(|limit| message.contains(limit)) {
         return format!(
             "the file is over a limit: {values_max} values, 64 levels, or too many aliases"
         );
@@ -207,6 +216,19 @@ expect:
             let error = read(text).unwrap_err();
             assert!(error.message.contains(wanted), "{error:?}");
             assert_eq!(error.line, Some(2), "{error:?}");
+        }
+    }
+
+    #[test]
+    fn errors_do_not_have_the_words_of_the_parser() {
+        let deep = format!("faults: {}", "[".repeat(1_000));
+        for (text, wanted) in [
+            ("workload:\n- apps", "expected keys"),
+            ("seed: 1\n---\nseed: 2", "remove the line ---"),
+            (&deep, "64 levels"),
+        ] {
+            let error = read(text).unwrap_err();
+            assert!(error.message.contains(wanted), "{error:?}");
         }
     }
 
