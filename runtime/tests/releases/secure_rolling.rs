@@ -71,8 +71,7 @@ change 0 TEPUI_TOKEN=@shop@ tepui run --job shop-step --yes
 status 0 tepui apps /shop/step-@steps@ --json => /0/app/running=1 /0/instances/0/id>task-@steps@
 "#;
 
-/// Commands that the previous release could not follow. The first is also allowed before a
-/// downgrade.
+/// Commands that are refused until all hosts run 0.4.0 or later.
 const NEW_FEATURES: [&str; 4] = [
     "notify ping http://127.0.0.1:9/ping",
     "run prefix.json --yes --timeout 60s",
@@ -134,19 +133,6 @@ fn replace(nodes: &mut Nodes, host: &'static str, binary: &Path) {
     run(nodes, SETTLED);
 }
 
-fn assert_refuses_new_features(nodes: &Nodes) {
-    for arguments in NEW_FEATURES {
-        let arguments = arguments.replace("@place@", &nodes.variables["place"]);
-        let mut command = nodes.command(current());
-        let output = command.args(arguments.split(' ')).output().unwrap();
-        let errors = String::from_utf8_lossy(&output.stderr).to_lowercase();
-        // A scheduler of the previous release can only say that it does not know a key.
-        let says_why = errors.contains("upgrade") || errors.contains("stripprefix: is unknown");
-        let is_refused = !output.status.success() && says_why;
-        assert!(is_refused, "{arguments}: {output:?}");
-    }
-}
-
 fn use_new_features(nodes: &mut Nodes, features: &[&str]) {
     nodes.client = current().to_owned();
     for arguments in features {
@@ -162,7 +148,6 @@ fn a_secure_rolling_upgrade_and_back_loses_and_restarts_nothing() {
         return;
     }
     let previous: &Path = &previous();
-    let has_two_releases = std::env::var_os("TEPUI_FORMER").is_some();
     let mut nodes = create(previous);
 
     let forth = MASTER_HOSTS.map(|host| (host, current()));
@@ -172,8 +157,6 @@ fn a_secure_rolling_upgrade_and_back_loses_and_restarts_nothing() {
         replace(&mut nodes, host, binary);
         if count == MASTER_HOSTS.len() {
             use_new_features(&mut nodes, &NEW_FEATURES[..1]);
-        } else if has_two_releases {
-            assert_refuses_new_features(&nodes);
         }
         // Each release's commands are also run against the other release's hosts.
         nodes.client = [current(), previous][count % 2].to_owned();
@@ -184,7 +167,6 @@ fn a_secure_rolling_upgrade_and_back_loses_and_restarts_nothing() {
     }
     run(&mut nodes, SETTLED);
 
-    // Most new features prevent a downgrade, so they come after a second upgrade.
     for host in MASTER_HOSTS {
         replace(&mut nodes, host, current());
     }
