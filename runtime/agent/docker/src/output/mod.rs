@@ -188,7 +188,15 @@ impl Output {
         };
         let client = engine.client(ACTION).await?;
         let log = client.logs(name, Some(options));
-        let mut log = log.take_while(|piece| ready(!is_damage(piece))).peekable();
+        let name_in_log = name.to_owned();
+        let log = log.take_while(move |piece| {
+            let is_damaged = is_damage(piece);
+            if is_damaged {
+                tracing::warn!("Docker container {name_in_log}: the rest of its log is unreadable");
+            }
+            ready(!is_damaged)
+        });
+        let mut log = log.peekable();
         let refused = match Pin::new(&mut log).peek().await {
             Some(Err(error)) => Error::new(ACTION, error),
             _ => return Ok(Some((Box::pin(log), true))),
