@@ -14,12 +14,13 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 /// The schemas of earlier versions, oldest first. The last one belongs to the previous release.
-pub(super) const PINNED: [&str; 6] = [
+pub(super) const PINNED: [&str; 7] = [
     include_str!("earlier/2.txt"),
     include_str!("earlier/3.txt"),
     include_str!("earlier/4.txt"),
     include_str!("earlier/5.txt"),
     include_str!("earlier/6.txt"),
+    include_str!("earlier/7.txt"),
     include_str!("former.txt"),
 ];
 
