@@ -38,7 +38,8 @@ pub struct Config {
     /// How long the agent waits for its executors after its own restart, at most
     /// [`EXECUTOR_REREGISTRATION_TIMEOUT_MAX`].
     pub executor_reregistration_timeout: Duration,
-    /// How long an executor may take to shut down before its container is destroyed.
+    /// How long an executor may take to shut down before its container is destroyed, unless its
+    /// description sets a time. A built-in executor gets this after its tasks' grace periods.
     pub executor_shutdown_grace: Duration,
     /// Time between SIGTERM and SIGKILL for tasks without a grace period of their own.
     pub kill_grace: Duration,

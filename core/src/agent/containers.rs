@@ -7,9 +7,10 @@ use super::{ContainerLaunch, Context, Effect, Notice, Probe, Write};
 use crate::ids::{ContainerId, ExecutorId, FrameworkId, UpdateId};
 use crate::message::agent::ToMaster;
 use crate::message::executor::Event;
-use crate::model::{EndCause, ExecutorInfo, Reason, TaskInfo, TaskState, Termination};
+use crate::model::{CommandInfo, EndCause, ExecutorInfo, Reason, TaskInfo, TaskState, Termination};
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
+use core::time::Duration;
 
 impl AgentNode {
     /// Stores a new run of an executor and starts the timeout of its container. The caller must
@@ -99,6 +100,46 @@ impl AgentNode {
     /// Stops an executor: with a shutdown event if it is connected, otherwise by destroying its
     /// container.
     pub(super) fn end_executor(&mut self, container_id: &ContainerId, cx: &mut Context<'_>) {
+        let timeout = self.shutdown_timeout(container_id);
+        self.end_executor_within(container_id, timeout, cx);
+    }
+
+    /// How long an executor may take to shut down before its container is destroyed. A built-in
+    /// executor first gets the longest grace period of its live tasks.
+    pub(super) fn shutdown_timeout(&self, container_id: &ContainerId) -> Duration {
+        let default = self.config.executor_shutdown_grace;
+        let Some(run) = self.runs.get(container_id) else {
+            return default;
+        };
+        let Some(record) = self
+            .checkpoint
+            .executor(&run.framework_id, &run.executor_id)
+        else {
+            return default;
+        };
+        // The built-in executor for task groups is described without a command.
+        let has_no_command = record.info.command == CommandInfo::default();
+        let mut longest = Duration::ZERO;
+        for task_id in self.live_tasks_of(&run.framework_id, &run.executor_id) {
+            if let Some(task) = self.checkpoint.task(&run.framework_id, &task_id)
+                && let Some(launched) = &task.launched
+                && (record.command || (has_no_command && launched.group.is_some()))
+            {
+                let own = launched.info.kill_grace.unwrap_or(self.config.kill_grace);
+                let of_kill = task.kill.and_then(|kill| kill.grace).unwrap_or_default();
+                longest = longest.max(own).max(of_kill);
+            }
+        }
+        longest.saturating_add(record.info.shutdown_grace.unwrap_or(default))
+    }
+
+    /// Like [`Self::end_executor`], with a [`Self::shutdown_timeout`] that was determined earlier.
+    pub(super) fn end_executor_within(
+        &mut self,
+        container_id: &ContainerId,
+        timeout: Duration,
+        cx: &mut Context<'_>,
+    ) {
         let Some(run) = self.runs.get_mut(container_id) else {
             return;
         };
@@ -107,20 +148,15 @@ impl AgentNode {
         }
         run.state = ExecutorState::Terminating;
         let polite = run.peer.is_some();
-        let framework_id = run.framework_id.clone();
-        let executor_id = run.executor_id.clone();
-        let record = self.checkpoint.executor(&framework_id, &executor_id);
-        let own_grace = record.and_then(|record| record.info.shutdown_grace);
         let write = Write::ExecutorTerminating {
-            framework_id,
-            executor_id,
+            framework_id: run.framework_id.clone(),
+            executor_id: run.executor_id.clone(),
         };
         self.persist(write, cx);
         if polite {
             self.send_to_executor(container_id, Event::Shutdown, cx);
-            let grace = own_grace.unwrap_or(self.config.executor_shutdown_grace);
             let timer = Timer::Executor(container_id.clone());
-            self.timers.set(timer, cx.now.mono + grace);
+            self.timers.set(timer, cx.now.mono + timeout);
         } else {
             self.destroy(container_id, cx);
         }

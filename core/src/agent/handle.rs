@@ -66,6 +66,9 @@ impl AgentNode {
         if !unregister {
             self.pause_updates();
             self.close_link(cx);
+        } else if !self.runs.is_empty() {
+            // Stopping the tasks can take long. Their replacements must not be sent here meanwhile.
+            self.report_capacity(cx);
         }
         let containers: Vec<_> = self.runs.keys().cloned().collect();
         for container_id in containers {

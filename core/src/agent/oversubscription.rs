@@ -2,7 +2,7 @@
 //! tasks, which can be killed at any time.
 
 use super::Context;
-use super::node::AgentNode;
+use super::node::{AgentNode, Stage};
 use crate::message::agent::ToMaster;
 use crate::resources::{Resources, ResourcesError};
 
@@ -29,10 +29,10 @@ impl AgentNode {
         estimate.checked_add(&lent.checked_sub(&lent.intersection(&estimate))?)
     }
 
-    /// Sends the leader the agent's disk status and its revocable resources.
+    /// Sends the leader whether the agent takes new tasks, and its revocable resources.
     pub(super) fn report_capacity(&mut self, cx: &mut Context<'_>) {
         let message = ToMaster::Room {
-            left: !self.full,
+            left: !self.full && !matches!(self.stage, Stage::Ending { .. }),
             revocable: self.revocable.clone(),
             used_at: self.checkpoint.used_at,
         };

@@ -409,7 +409,23 @@ impl AgentNode {
         for (framework_id, task_id, grace) in live {
             self.on_kill(&framework_id, &task_id, grace, cx);
         }
+        if let Some(max) = config.max_grace_period {
+            self.hasten_shutdowns(max, cx);
+        }
         self.report_if_drained(cx);
+    }
+
+    /// Limits the grace period in executors that are shutting down. After a teardown their tasks
+    /// have no records, so no kill reaches them.
+    fn hasten_shutdowns(&mut self, grace: Duration, cx: &mut Context<'_>) {
+        let deadline = cx.now.mono + grace + self.config.executor_shutdown_grace;
+        for (container_id, run) in &self.runs {
+            let timer = Timer::Executor(container_id.clone());
+            let is_later = self.timers.at(&timer).is_some_and(|at| at > deadline);
+            if run.state == ExecutorState::Terminating && is_later {
+                self.timers.set(timer, deadline);
+            }
+        }
     }
 
     /// Reports to the master that no executor is left on a drained agent. The master cannot find
@@ -428,16 +444,25 @@ impl AgentNode {
             return;
         };
         let tasks: Vec<_> = framework.tasks.keys().cloned().collect();
-        let executors = framework.executors.values();
-        let containers: Vec<_> = executors.map(|e| e.container_id.clone()).collect();
+        // The timeouts depend on the tasks, whose records are about to be removed.
+        let containers: Vec<_> = framework
+            .executors
+            .values()
+            .map(|e| {
+                (
+                    e.container_id.clone(),
+                    self.shutdown_timeout(&e.container_id),
+                )
+            })
+            .collect();
         for task_id in &tasks {
             self.stop_flight(f, task_id);
             self.preempted.remove(&(f.clone(), task_id.clone()));
         }
         let framework_id = f.clone();
         self.persist(Write::FrameworkTornDown { framework_id }, cx);
-        for container_id in containers {
-            self.end_executor(&container_id, cx);
+        for (container_id, timeout) in containers {
+            self.end_executor_within(&container_id, timeout, cx);
         }
     }
 

@@ -396,12 +396,21 @@ impl CommandExecutor {
             return;
         }
         self.shutting_down = true;
-        self.timers
-            .set(Timer::Shutdown, cx.now.mono + self.shutdown_grace);
-        let all: alloc::vec::Vec<_> = self.tasks.keys().cloned().collect();
-        for task_id in all {
+        // A kill that is under way keeps its grace period.
+        let unasked = self.tasks.iter().filter(|(_, task)| task.kill.is_none());
+        let unasked: alloc::vec::Vec<_> = unasked.map(|(task_id, _)| task_id.clone()).collect();
+        for task_id in unasked {
             self.kill(&task_id, None, cx);
         }
+        let live = self
+            .tasks
+            .values()
+            .filter(|task| task.phase != Phase::Ended);
+        let last_kill = live
+            .filter_map(|task| task.kill)
+            .fold(cx.now.mono, Time::max);
+        self.timers
+            .set(Timer::Shutdown, last_kill + self.shutdown_grace);
     }
 
     /// Kills all processes and exits, without waiting for acknowledgements.

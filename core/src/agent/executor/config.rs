@@ -19,7 +19,8 @@ pub struct Config {
     pub update_retry: Duration,
     /// Time between SIGTERM and SIGKILL for tasks without a grace period of their own.
     pub kill_grace: Duration,
-    /// Time limit for the executor's shutdown, if its description does not set one.
+    /// Time limit for the executor's shutdown after the last grace period of its tasks, if its
+    /// description does not set one.
     pub shutdown_grace: Duration,
 }
 

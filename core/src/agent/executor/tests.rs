@@ -474,9 +474,34 @@ fn a_shared_executor_stays_until_it_is_told_to_end() {
 fn a_shutdown_does_not_wait_for_ever() {
     let mut bench = Bench::running(Mode::Shared, false);
     bench.event(Event::Shutdown);
-    let said = bench.advance(Duration::from_secs(5));
+    let said = bench.advance(Duration::from_secs(3 + 5));
     assert_eq!(said.last(), Some(&Effect::Exit));
     assert!(said.contains(&signal(true)));
+}
+
+#[test]
+fn a_shutdown_waits_for_the_grace_period_of_a_task_or_of_its_kill() {
+    let minute = Duration::from_secs(60);
+    for is_killed_before in [false, true] {
+        let mut bench = Bench::subscribed(Mode::Single, false);
+        let mut task = task("t");
+        if !is_killed_before {
+            Arc::make_mut(&mut task).kill_grace = Some(minute);
+        }
+        bench.event(Event::Launch { task });
+        bench.started("t");
+        if is_killed_before {
+            bench.kill("t", Some(minute));
+        }
+        bench.event(Event::Shutdown);
+        let said = bench.advance(Duration::from_secs(59));
+        assert!(!said.contains(&signal(true)), "{said:?}");
+        assert!(
+            bench
+                .advance(Duration::from_secs(1))
+                .contains(&signal(true))
+        );
+    }
 }
 
 #[test]

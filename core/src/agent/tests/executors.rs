@@ -203,7 +203,7 @@ fn an_executor_gets_its_grace_and_then_is_destroyed() {
     let said = bench.master(peer, shutdown_executor("t"));
     assert_eq!(events(&said), [Event::Shutdown]);
     assert_eq!(bench.master(peer, shutdown_executor("t")), []);
-    assert_eq!(bench.advance(Duration::from_millis(4900)), []);
+    assert_eq!(bench.advance(Duration::from_millis(7900)), []);
     let said = bench.advance(Duration::from_millis(200));
     assert_eq!(destroyed(&said), core::slice::from_ref(&container));
 }

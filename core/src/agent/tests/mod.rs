@@ -2,6 +2,7 @@ mod bench;
 mod crashes;
 mod draining;
 mod executors;
+mod grace;
 mod host;
 mod limit;
 mod operations;

@@ -245,7 +245,7 @@ fn a_shutdown_ends_everything_and_the_next_run_is_a_new_agent() {
     let said = bench.master(peer, ToAgent::Shutdown { message });
     assert!(said.contains(&Effect::Close { peer }));
     assert_eq!(events(&said).len(), 1);
-    let said = bench.advance(Duration::from_secs(5));
+    let said = bench.advance(Duration::from_secs(3 + 5));
     assert_eq!(destroyed(&said), core::slice::from_ref(&container));
     let said = bench.exited(&container, Some(137));
     assert_eq!(said.last(), Some(&Effect::Exit));
