@@ -1,5 +1,6 @@
 //! Reads a master's log from its disk.
 
+use super::saved;
 use std::path::Path;
 use std::sync::Arc;
 use tepui_core::log::{Damage, Recovered, Write};
@@ -62,6 +63,15 @@ pub(super) fn open(
     };
     if found.torn_bytes > 0 {
         tracing::info!(bytes = found.torn_bytes, "cut a torn tail off the journal");
+    }
+    let newest = found
+        .behind
+        .iter()
+        .flatten()
+        .last()
+        .or(found.payloads.last());
+    if newest.is_some_and(|record| saved::is_of_earlier_release(record)) {
+        saved::keep_before_upgrade(work_dir, &recovered)?;
     }
     Ok(Disk {
         journal,

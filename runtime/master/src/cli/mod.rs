@@ -9,6 +9,7 @@ mod numbers;
 pub mod owner;
 #[cfg(feature = "zookeeper")]
 mod roster;
+pub mod saved;
 mod secure;
 mod serve;
 mod texts;

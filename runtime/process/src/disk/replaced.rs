@@ -15,6 +15,7 @@ use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::thread::{self, JoinHandle};
 use tepui_core::durable::WriteSequence;
 use tepui_core::journal::{self, Tail};
+use tepui_core::wire::Format;
 use tokio::sync::Notify;
 
 /// The capacity of the queue of versions to write. The queue never fills up, because the state
@@ -119,8 +120,13 @@ impl Drop for ReplacedFile {
 
 /// Encodes `value` as the content of a replaced file.
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
+    encode_as(value, format::get())
+}
+
+/// Like [`encode`], in the format of another release.
+pub fn encode_as<T: Serialize>(value: &T, format: &Format) -> Vec<u8> {
     let mut bytes = Vec::new();
-    journal::reserve(&mut bytes, |out| format::get().encode_into(value, out));
+    journal::reserve(&mut bytes, |out| format.encode_into(value, out));
     journal::seal(&mut bytes, 0, FILE, 1, 0);
     bytes
 }

@@ -12,8 +12,8 @@ use tepui_core::ids::MasterId;
 use tepui_core::log::{Damage, Incarnation, Recovered, Snapshot, Write, rescue};
 use tepui_core::master::rescue::{Rescued, registry};
 use tepui_core::model::MasterInfo;
-use tepui_master::cli::owner;
-use tepui_master::cli::{JOURNAL_BYTES, Member, records};
+use tepui_core::wire::Format;
+use tepui_master::cli::{JOURNAL_BYTES, Member, owner, records, saved};
 use tepui_process::cli::Failure;
 use tepui_process::cli::process::WorkDirLock;
 use tepui_process::disk::replaced::{self, Content};
@@ -71,14 +71,7 @@ pub(super) fn save_from_disk(file: &Path, work_dir: &Path) -> Result<ExitCode, F
     }
     let masters = recovered.snapshot.as_ref().map(|s| s.membership.clone());
     let rescued = registry_of(recovered)?;
-    let snapshot = Snapshot {
-        through: rescued.through,
-        membership: masters.unwrap_or_else(tepui_core::log::Membership::nobody),
-        digest: 0,
-        state: rescued.state(),
-    };
-    let bytes = replaced::encode(&Write::Snapshot(Box::new(snapshot)));
-    write(file, &bytes)?;
+    write(file, &saved::encode(&rescued, masters, &Format::PRESENT))?;
     report(file, &rescued);
     Ok(ExitCode::SUCCESS)
 }
