@@ -36,12 +36,13 @@ pub fn router(master: MasterHttp) -> Routes {
         .route(api::CLOSE, post(close))
         .route(api::ACCESS, post(access))
         .route(api::SAVE, post(save))
+        .route(api::REVOKED, post(revoked))
         .with_state(master)
 }
 
 /// A master's host has the key that unseals all secrets anyway.
 pub fn need(path: &str) -> Option<Need> {
-    [api::OPEN, api::CLOSE, api::ACCESS, api::SAVE]
+    [api::OPEN, api::CLOSE, api::ACCESS, api::SAVE, api::REVOKED]
         .contains(&path)
         .then_some(Need::Master)
 }
@@ -206,6 +207,20 @@ async fn access(
     Ok(json(&access, None))
 }
 
+async fn revoked(
+    State(master): State<MasterHttp>,
+    caller: Caller,
+    head: Parts,
+    body: Body,
+) -> Answered {
+    read::<()>(&master, &head, body).await?;
+    enabled(&master)?;
+    caller.audit_only_refusals();
+    let revocation = master.security.unsaved_revocation();
+    let waited = tokio::time::timeout(api::REVOKED_WAIT, revocation).await;
+    Ok(json(&waited.is_ok(), None))
+}
+
 /// What a save writes and deletes.
 struct Saving {
     claim: u64,
@@ -256,6 +271,7 @@ async fn save(
     caller.audit_only_refusals();
     let (registry, access) = saved_registry(&master, api::SAVE).await?;
     let keys = master.security.reveal_keys(&access);
+    master.security.note_saved(access);
     let with_password = |name: String| Some((name.clone(), key.password_of(&name)?));
     let settings = master.about.flags.get("cluster_settings");
     let saving = Saving {

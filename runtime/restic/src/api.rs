@@ -2,6 +2,7 @@
 
 use crate::{Access, Place};
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
 
 /// At the leading master, `POST` takes an [`Open`].
 pub const OPEN: &str = "/security/backups/open";
@@ -12,6 +13,11 @@ pub const ACCESS: &str = "/security/backups/access";
 /// At the leading master, `POST` takes a [`Save`], and returns all [`crate::state::Saved`] states.
 /// The status is 423 if another cluster has taken the place over.
 pub const SAVE: &str = "/security/backups/save";
+/// At the leading master, `POST` returns `true` as soon as access is revoked that the last saved
+/// state still grants. It returns `false` after [`REVOKED_WAIT`].
+pub const REVOKED: &str = "/security/backups/revoked";
+/// How long a request for [`REVOKED`] waits.
+pub const REVOKED_WAIT: Duration = Duration::from_secs(60);
 /// At an agent, `POST` takes an [`Order`]. The query names the volumes, as for their archives.
 pub const WORK: &str = "/backups/place";
 

@@ -8,8 +8,10 @@ mod host_names;
 mod host_updates;
 mod hosts;
 mod keys;
+mod lockout;
 pub(crate) mod networks;
 mod releases;
+mod revocations;
 mod routes;
 mod tokens;
 
@@ -92,6 +94,11 @@ pub struct AccessManager {
     /// A lock that is held from when a joining master's id is chosen until that id is stored, so
     /// that masters that join at the same time get different ids.
     numbering: Arc<tokio::sync::Mutex<()>>,
+    /// A lock that is held while a credential is removed, so that two requests cannot remove the
+    /// last two of the administrators.
+    removing: Arc<tokio::sync::Mutex<()>>,
+    /// The access state in the last state that this process has saved to the place for backups.
+    saved: Arc<Mutex<Option<Access>>>,
 }
 
 fn ending() -> Refusal {
@@ -113,6 +120,8 @@ impl AccessManager {
             masters_names: Arc::default(),
             host_names: Arc::default(),
             numbering: Arc::default(),
+            removing: Arc::default(),
+            saved: Arc::default(),
         }
     }
 
@@ -142,14 +151,23 @@ impl AccessManager {
     /// Stores all of `changes`, or none. Afterwards [`AccessManager::access`] shows them.
     ///
     /// # Errors
-    /// If this master does not lead, the state rejects a change, or a master may be of a release
-    /// that could not read it.
+    /// If this master does not lead, the state rejects a change, no administrator could
+    /// authenticate afterwards, or a master may be of a release that could not read a change.
     pub async fn change(&self, changes: Vec<Change>) -> Result<(), Refusal> {
         if changes.is_empty() {
             return Ok(());
         }
         self.check_releases().await?;
         self.check_verbs(&changes).await?;
+        if !lockout::may_remove_credential(&self.access(), &changes) {
+            return self.store(changes).await;
+        }
+        let _removing = self.removing.lock().await;
+        lockout::check(&self.access(), &changes, tepui_security::token::now())?;
+        self.store(changes).await
+    }
+
+    async fn store(&self, changes: Vec<Change>) -> Result<(), Refusal> {
         let AccessManagerParts { node, requests, .. } = &*self.parts;
         let busy = || Refusal::Busy(String::from("Too many requests are waiting. Try again."));
         let mut expected = requests.expect_answer().ok_or_else(busy)?;

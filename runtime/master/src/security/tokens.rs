@@ -23,7 +23,7 @@ const TICKET_LIFETIME: Duration = Duration::from_secs(300);
 
 /// The note that marks login links and sessions of the web UI. It is stored and matched, so it must
 /// not change.
-const WEB_UI_NOTE: &str = "login to the page"; // words: allow
+pub(super) const WEB_UI_NOTE: &str = "login to the page"; // words: allow
 
 /// Any principal can create login links and sessions without limit, so only this many of the newest
 /// are kept per principal.

@@ -9,6 +9,7 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use tepui_security::api;
 
 struct Place {
     directory: tempfile::TempDir,
@@ -167,6 +168,50 @@ fn a_cluster_that_has_lost_all_hosts_is_restored_from_its_place() {
         &["backups", "save"],
         "another cluster has taken the place over",
     );
+}
+
+#[test]
+fn each_revocation_is_saved_at_once_and_survives_a_restore() {
+    if !available(&["restic"]) {
+        return;
+    }
+    let place = Place::new();
+    let mut lost = Site::start(1, &[]);
+    let rights = json!({ "may": ["view"], "apps": ["%"] });
+    let [kept, deleted, _] =
+        ["kept", "deleted", "limited"].map(|name| lost.cluster.principal(name, &rights));
+    place.enable(&lost, &[]);
+    let master = lost.cluster.master();
+    let hosts = lost.cluster.operator().get(master, api::HOSTS).json();
+    let mut hosts = hosts.as_array().unwrap().iter();
+    let agent = hosts.find(|host| host["master"].is_null()).unwrap();
+    let states = || files_below(Path::new(&place.path("place/cluster/snapshots"))).len();
+    for (path, body) in [
+        (api::REVOKE, json!({ "id": agent["id"] })),
+        (
+            api::PRINCIPALS,
+            json!([{ "name": "limited", "rights": {} }]),
+        ),
+        (api::DELETE_TOKEN, json!({ "id": deleted })),
+    ] {
+        let before = states();
+        lost.cluster.post(path, &body);
+        until("the revocation is saved", || {
+            (states() > before).then_some(())
+        });
+    }
+    (0..2).for_each(|host| lost.power_off(host));
+
+    let mut cluster = SecureCluster::new(None);
+    let key_file = format!("--recovery-key-file={}", place.path("key"));
+    cluster.init(&["--restore", &place.path("place"), &key_file, "--yes"]);
+    let status = |token: &str| {
+        cluster
+            .bearer(token)
+            .get(cluster.master(), api::WHOAMI)
+            .status
+    };
+    assert_eq!([status(&kept), status(&deleted)], [200, 401]);
 }
 
 #[test]

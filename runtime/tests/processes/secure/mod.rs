@@ -16,6 +16,7 @@ mod first_start;
 mod following;
 mod gate;
 mod hosts;
+mod lockout;
 mod marked_hosts;
 mod openapi;
 mod previous_release;

@@ -3,6 +3,7 @@
 
 mod calls;
 pub mod place;
+mod revocations;
 
 pub use calls::filling_query;
 
@@ -32,6 +33,7 @@ pub fn start(instance: &Instance<Services>, scheduler: &str, defaults: Defaults)
         name: scheduler.into(),
         is_strict: defaults.has_0_4(),
     };
+    tepui_spawn::spawn(revocations::save_revocations(instance.clone()));
     tepui_spawn::spawn(async move {
         let mut activity = instance.activity(INTERVAL);
         while instance.statuses().has_changed().is_ok() {
