@@ -21,6 +21,8 @@
 //! They depend on one rule: a scheduled time is spent, its run is opened, and each launch is
 //! recorded in the job's stored state before the launch is sent. [`OnLost::Retry`] gives up 3
 //! and 4. A teardown of the framework gives up 4 for tasks on agents that are cut off at that time.
+//! A restore of the masters from a backup undoes that rule. So runs that were due before it give up
+//! 2, and wait for a [`Request::Release`].
 //!
 //! # Map
 //! - `api`: definitions, requests, and read-only views.

@@ -14,7 +14,7 @@
 //!    promised start, or if the member can be evicted.
 //!
 //! The first three depend on one rule: each launch is stored before it is sent. A restore from a
-//! backup undoes that, so members can then run again.
+//! backup undoes that, so the earlier submissions then start nothing until a user releases them.
 //!
 //! # One step of the hosting scheduler
 //!

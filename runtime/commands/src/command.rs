@@ -158,6 +158,8 @@ pub enum Scheduled {
     Enable(Box<scheduled::OfJob>),
     /// Kill the active runs of a job, without retries.
     Abort(Box<scheduled::OfJob>),
+    /// Start the runs of a job that are held after a restore of the masters.
+    Release(Box<scheduled::OfJob>),
 }
 
 impl Scheduled {
@@ -171,9 +173,10 @@ impl Scheduled {
             Scheduled::Pause(flags) => &flags.common,
             Scheduled::Resume(flags) => &flags.of.common,
             Scheduled::Destroy(flags) => &flags.of.common,
-            Scheduled::Disable(flags) | Scheduled::Enable(flags) | Scheduled::Abort(flags) => {
-                &flags.common
-            }
+            Scheduled::Disable(flags)
+            | Scheduled::Enable(flags)
+            | Scheduled::Abort(flags)
+            | Scheduled::Release(flags) => &flags.common,
         };
         &common.of.to
     }
@@ -191,6 +194,7 @@ impl Scheduled {
             Scheduled::Disable(one) => scheduled::of_job(at, one, |job| Change::Disable { job }),
             Scheduled::Enable(one) => scheduled::of_job(at, one, |job| Change::Enable { job }),
             Scheduled::Abort(one) => scheduled::of_job(at, one, |job| Change::Abort { job }),
+            Scheduled::Release(one) => scheduled::of_job(at, one, |job| Change::Release { job }),
         }
     }
 }

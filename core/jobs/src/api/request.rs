@@ -48,6 +48,8 @@ pub enum Request {
     /// Only the secrets that were set since the previous list. It is ignored before the first
     /// [`Request::Secrets`].
     ChangedSecrets(SecretVersions),
+    /// Lets the runs of a job start that are held since the masters were restored from a backup.
+    Release { name: JobName },
 }
 
 impl Request {
@@ -103,7 +105,7 @@ pub enum Done {
     Queued { run: u64, due: Wall },
     /// This many runs were ended, or will end when their tasks have been killed.
     Killed { runs: usize },
-    /// The success, the result or the progress was stored.
+    /// The success, the result, the progress or the release was stored.
     Recorded,
     /// The queue has accepted the request.
     Queue(tepui_queue::Done),
@@ -159,6 +161,8 @@ pub enum Error {
     Queue(#[from] tepui_queue::Error),
     #[error("a trial cluster runs no jobs and no queued work: use the real cluster")]
     Trial,
+    #[error("job '{0}' has no held run: only a restore of the masters holds runs")]
+    NotHeld(JobName),
 }
 
 /// An event for logs, notifications and subscribers. It is published once the state change that

@@ -226,7 +226,8 @@ pub enum Outcome {
 /// Why a scheduled time was missed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Missed {
-    /// No offer had the resources and satisfied the constraints. The string contains the details.
+    /// No offer had the resources and satisfied the constraints, or a restore of the masters kept
+    /// the run from using one. The string contains the details.
     NoOffer(String),
     /// No scheduler was the leader and connected to a master during the window, or the clock jumped
     /// over it.

@@ -23,6 +23,9 @@ pub struct JobStatus {
     pub(crate) state: State,
     /// The latest results, oldest first. The last record's key has the number `state.records - 1`.
     pub(crate) history: VecDeque<Arc<Record>>,
+    /// The time of the last restore of the masters, unless the job was created or released since.
+    #[serde(default)]
+    pub(crate) held_through: Option<Wall>,
 }
 
 /// The part of a job that changes with each run. It is stored as one entry.
@@ -53,6 +56,9 @@ pub(crate) struct State {
     pub(crate) used_ids: UsedIds,
     /// The task ids that deleted jobs of the same name have used.
     pub(crate) inherited_ids: UsedIds,
+    /// The time of the last restore of the masters that holds none of the job's runs.
+    #[serde(default)]
+    pub(crate) released: Option<Wall>,
 }
 
 /// Records that a parent has finished with the required result since its child last started: the
@@ -316,6 +322,8 @@ pub enum Waiting {
     Volume(String),
     /// This is a trial cluster.
     Trial,
+    /// A run was due before a restore of the masters, and the job was not released.
+    Held,
 }
 
 impl fmt::Display for Waiting {
@@ -323,6 +331,10 @@ impl fmt::Display for Waiting {
         match self {
             Waiting::Disabled => f.write_str("the job is disabled"),
             Waiting::Trial => f.write_str("a trial cluster runs no jobs"),
+            Waiting::Held => f.write_str(
+                "a run is held, because the masters were restored from a backup, and it may have \
+                 been made since. Start it with `tepui release`, or drop it with `tepui abort`",
+            ),
             Waiting::UsedUp => f.write_str("the schedule has no more scheduled times"),
             Waiting::Request => f.write_str("the job runs only on request"),
             Waiting::DueTime(at) => write!(f, "the next run is due at {}", format_utc(*at)),

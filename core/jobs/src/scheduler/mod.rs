@@ -86,6 +86,9 @@ pub struct Jobs {
     results: VecDeque<ParentResult>,
     /// The writes and outputs of `restore`. They are sent with the first step.
     restored: Step,
+    /// When the masters were last restored from a backup.
+    #[serde(default)]
+    restored_at: Option<Wall>,
 }
 
 impl tepui_core::scheduler::replicated::Recordable for Jobs {}
@@ -122,6 +125,7 @@ impl Replicated for Jobs {
             metrics: Metrics::default(),
             results: VecDeque::new(),
             restored: Step::default(),
+            restored_at: None,
         };
         jobs.load(entries)?;
         Ok(jobs)

@@ -133,6 +133,7 @@ impl Jobs {
             .current()
             .map(|attempt| (attempt.task_id.clone(), attempt.hostname.clone()));
         Some(match (run.phase, task) {
+            _ if self.table[name].holds(run) => Waiting::Held,
             (Phase::Queued { not_before }, _) if not_before > self.now.wall => {
                 let end = run.attempts.last().and_then(|last| last.end.as_ref());
                 let failure = end.map(|end| end.message.clone());

@@ -37,6 +37,8 @@ impl Jobs {
             Request::Run { name, arguments } => self.check_run(name, arguments),
             Request::MarkSuccess { name } | Request::Kill { name } => self.find(name).map(drop),
             Request::KillAll => Ok(()),
+            Request::Release { name } if self.find(name)?.is_held() => Ok(()),
+            Request::Release { name } => Err(Error::NotHeld(name.clone())),
             Request::Queue(request) => Ok(self.submissions.check(request)?),
             Request::Complete { task_id, .. } => {
                 let job = self.job_of(task_id)?;
@@ -172,6 +174,7 @@ impl Jobs {
                 None
             }
             Request::MarkSuccess { name } => self.edit(&name, step, |edit| edit.mark_success()),
+            Request::Release { name } => self.edit(&name, step, |edit| edit.release()),
             Request::Complete { task_id, status } => {
                 let name = self.tasks.get(&task_id).map(|task| task.name.clone());
                 name.and_then(|name| self.edit(&name, step, |it| it.on_report(&task_id, status)))
@@ -215,6 +218,7 @@ impl Jobs {
             let state = State {
                 counters,
                 inherited_ids: self.leftovers.take_ids(&name, step).unwrap_or_default(),
+                released: self.restored_at,
                 ..State::default()
             };
             let status = JobStatus {
@@ -222,6 +226,7 @@ impl Jobs {
                 calendar: None,
                 state,
                 history: VecDeque::new(),
+                held_through: None,
             };
             self.children.link(&job);
             storage::put_job(&job, step);

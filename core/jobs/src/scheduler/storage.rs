@@ -8,6 +8,7 @@
 //! | `unwanted/TASK` | a task that must be killed |
 //! | `deleted/NAME` | the task ids that a deleted job has used |
 //! | `settings` | a term, and the [`DefaultSize`] of its leader |
+//! | `rescued` | when the masters were last restored from a backup; the restore writes it |
 //! | `queue/...` | the entries of the [queue](tepui_queue) of submitted work |
 //!
 //! Names and task ids contain no `/`.
@@ -23,7 +24,7 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use tepui_core::ids::TaskId;
 use tepui_core::message::replicated::cost;
-use tepui_core::scheduler::replicated::Entries;
+use tepui_core::scheduler::replicated::{Entries, RESCUED};
 use tepui_core::wire::{self, DecodeError};
 use tepui_workload::{Constraint, entries_below, put_entry};
 
@@ -119,6 +120,9 @@ fn malformed(why: &impl ToString) -> DecodeError {
 
 impl Jobs {
     pub(super) fn load(&mut self, entries: &Entries) -> Result<(), DecodeError> {
+        if let Some(value) = entries.get(RESCUED) {
+            self.restored_at = Some(wire::decode(value)?);
+        }
         for (key, value) in entries_below(entries, "unwanted/") {
             let task_id = TaskId::new(key).map_err(|error| malformed(&error))?;
             let task: Unwanted = wire::decode(value)?;
@@ -162,11 +166,13 @@ impl Jobs {
             has_moved = calendar.adopt_newer_rules(cursor);
             calendar
         });
+        let is_released = state.released == self.restored_at;
         let status = JobStatus {
             job: Arc::new(job),
             calendar,
             state,
             history,
+            held_through: if is_released { None } else { self.restored_at },
         };
         if has_moved {
             put_state(&status, &mut self.restored);
@@ -176,7 +182,8 @@ impl Jobs {
         self.index(&status);
         let now = self.now.wall;
         let is_due = status.next_run().is_some_and(|next| next <= now);
-        let wake = if is_due {
+        // The edit at that time ends a held run that cannot be released.
+        let wake = if is_due || status.is_held() {
             Some(now)
         } else {
             edit::next_wake(&status, now, false)

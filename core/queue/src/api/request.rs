@@ -19,6 +19,8 @@ pub enum Request {
     Retry(SubmissionId),
     /// Deletes a finished submission and its results. Its key can then be used again.
     Forget(SubmissionId),
+    /// Lets the members start that are held since the masters were restored from a backup.
+    Release(SubmissionId),
 }
 
 /// What an accepted request did.
@@ -33,6 +35,8 @@ pub enum Done {
     Retried { members: u32 },
     /// The submission was deleted.
     Forgotten,
+    /// This many waiting members may start.
+    Released { members: u32 },
 }
 
 /// Why a request was rejected.
@@ -57,6 +61,8 @@ pub enum Error {
          cancel some"
     )]
     Limit { what: String, max: u64 },
+    #[error("submission {0} is not held: only a restore of the masters holds waiting members")]
+    NotHeld(SubmissionId),
 }
 
 impl Error {

@@ -221,6 +221,8 @@ pub enum Wait {
     Offers,
     /// A named volume cannot be mounted now, or its host cannot run a member. The text says why.
     Volume(String),
+    /// The submission with this id is from before a restore of the masters, and was not released.
+    Held(SubmissionId),
 }
 
 impl Wait {
@@ -269,6 +271,11 @@ impl fmt::Display for Wait {
                 write!(f, "it waits behind submission {first}, which is first")
             }
             Wait::Offers => f.write_str("it waits for offers"),
+            Wait::Held(id) => write!(
+                f,
+                "it is held, because the masters were restored from a backup, and it may have run \
+                 since. Run `tepui queue release {id}` or `tepui queue cancel {id}`"
+            ),
         }
     }
 }

@@ -42,6 +42,9 @@ pub(super) struct Progress {
     pub(super) since: Wall,
     pub(super) started: Option<Wall>,
     pub(super) finished: Option<Wall>,
+    /// The time of the last restore of the masters that does not hold the submission.
+    #[serde(default)]
+    pub(super) released: Option<Wall>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

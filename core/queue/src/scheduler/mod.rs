@@ -15,6 +15,7 @@ mod pass;
 mod reads;
 mod refusals;
 mod requests;
+mod restored;
 mod storage;
 mod strays;
 mod suspects;
@@ -102,6 +103,9 @@ pub struct Queue {
     metrics: Metrics,
     /// The writes, calls and outputs of the current step.
     step: Step,
+    /// When the masters were last restored from a backup.
+    #[serde(default)]
+    restored_at: Option<Wall>,
 }
 
 impl Queue {
@@ -137,6 +141,7 @@ impl Queue {
             refusals: BTreeMap::new(),
             metrics: Metrics::default(),
             step: Step::default(),
+            restored_at: None,
         };
         queue.load(entries)?;
         Ok(queue)
@@ -386,6 +391,7 @@ impl Queue {
     fn may_start(&self, entry: &Entry) -> bool {
         let names = entry.submission().template.spec.secrets.names();
         entry.startable() > 0
+            && !self.is_held(entry)
             && self.secrets.has_all(names)
             && self
                 .volumes

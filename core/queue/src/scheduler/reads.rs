@@ -105,6 +105,9 @@ impl Queue {
         if counts.waiting == 0 {
             return None;
         }
+        if self.is_held(entry) {
+            return Some(Wait::Held(id));
+        }
         if !self.is_subscribed {
             return Some(Wait::Master);
         }

@@ -26,6 +26,8 @@ impl Queue {
                 Some(_) => Ok(()),
                 None => Err(Error::Unfinished(*id)),
             },
+            Request::Release(id) if self.is_held(self.find(*id)?) => Ok(()),
+            Request::Release(id) => Err(Error::NotHeld(*id)),
         }
     }
 
@@ -105,7 +107,10 @@ impl Queue {
                 members: self.cancel(id),
             },
             Request::Retry(id) => Done::Retried {
-                members: self.edit(id, |entry, _| entry.retry(now.wall)),
+                members: self.retry(id),
+            },
+            Request::Release(id) => Done::Released {
+                members: self.release(id),
             },
             Request::Forget(id) => {
                 self.forget(id);
@@ -126,6 +131,7 @@ impl Queue {
         let accepted = Accepted { submission, at };
         let progress = Progress {
             since: at,
+            released: self.restored_at,
             ..Progress::default()
         };
         storage::put_next(self.next_id, &mut self.step);
@@ -135,6 +141,17 @@ impl Queue {
         self.insert(Entry::new(id, accepted, progress));
         let is_repeat = false;
         Done::Submitted { id, is_repeat }
+    }
+
+    fn retry(&mut self, id: SubmissionId) -> u32 {
+        let now = self.now.wall;
+        let was_held = self.is_held(&self.table[&id]);
+        let members = self.edit(id, |entry, _| entry.retry(now));
+        if members > 0 && !was_held {
+            // The user has asked for each member that now waits, so a restore must not hold it.
+            self.release(id);
+        }
+        members
     }
 
     fn cancel(&mut self, id: SubmissionId) -> u32 {

@@ -3,6 +3,7 @@
 //! | key | value |
 //! |---|---|
 //! | `queue/next` | the id of the next submission |
+//! | `queue/skipped` | the time of the last restore of the masters for which ids were skipped |
 //! | `queue/submission/ID` | what was submitted, and when |
 //! | `queue/progress/ID` | which members have started, and whether it is cancelled or finished |
 //! | `queue/member/ID/INDEX` | the record of a member |
@@ -24,15 +25,26 @@ use serde::Serialize;
 use tepui_core::ids::TaskId;
 use tepui_core::message::replicated::ENTRY_BYTES;
 use tepui_core::scheduler::replicated::Entries;
+use tepui_core::time::Wall;
 use tepui_core::wire::{self, DecodeError};
 use tepui_workload::{Constraint, entries_below, put_entry};
 
 const NEXT: &str = "queue/next";
+const SKIPPED: &str = "queue/skipped";
 /// The typical length of a key.
 const KEY_BYTES: u64 = 32;
 
 pub(super) fn put_next(id: SubmissionId, step: &mut Step) {
     put_entry(NEXT.into(), Some(&id), step);
+}
+
+pub(super) fn put_ids_skipped_for(restored_at: Wall, step: &mut Step) {
+    put_entry(SKIPPED.into(), Some(&restored_at), step);
+}
+
+pub(super) fn ids_skipped_for(entries: &Entries) -> Result<Option<Wall>, DecodeError> {
+    let stored = entries.get(SKIPPED);
+    stored.map(|value| wire::decode(value)).transpose()
 }
 
 pub(super) fn put_accepted(id: SubmissionId, accepted: Option<&Accepted>, step: &mut Step) {
@@ -95,6 +107,7 @@ impl Queue {
         if let Some(value) = entries.get(NEXT) {
             self.next_id = wire::decode(value)?;
         }
+        self.load_restore(entries)?;
         for (name, value) in entries_below(entries, "queue/user/") {
             self.users.load_usage(name, wire::decode(value)?);
         }

@@ -43,6 +43,8 @@ pub struct AppView {
     pub is_pending: bool,
     /// For a step, its latest run.
     pub step_run: Option<super::StepRun>,
+    /// The outcome of that run, or `Unknown` if a restore of the masters may have lost a later one.
+    pub step_outcome: Option<super::StepOutcome>,
 }
 
 impl AppView {

@@ -9,7 +9,7 @@ use super::running::Running;
 use super::{Apps, Deployments, Order, Turn};
 use crate::api::{ActionKind, AppDifference};
 use crate::catalog::Catalog;
-use crate::definition::{Awaited, Definition, PathId, Publication};
+use crate::definition::{Awaited, Definition, PathId, Publication, Version};
 use crate::service::Service;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -222,6 +222,13 @@ impl Deployments {
             // Another change may have removed a dependency. Such an app starts when it converges.
             running.hold_back(catalog, services, true);
         }
+    }
+
+    /// The steps that a deployment has ordered to run, and has not seen finish, with their orders.
+    pub fn open_run_orders(&self) -> Vec<(PathId, Version)> {
+        let unfinished = self.running.values().flat_map(Running::unfinished);
+        let orders = unfinished.filter_map(|after| Some((after.app.id.clone(), after.run_order?)));
+        orders.collect()
     }
 
     /// The unfinished apps of the deployment that locks `app`, if that follows edges. A change that

@@ -8,7 +8,6 @@ use crate::Writes;
 use crate::api::{KillCause, Task};
 use crate::definition::{App, PathId};
 use crate::service::{OpenEvacuation, Service};
-use crate::volumes::Input as ToVolumes;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::ToString;
@@ -39,7 +38,7 @@ impl Services {
         step: &mut Writes,
     ) {
         let turn = &mut Turn { now, step };
-        self.tell_volumes(ToVolumes::StepBegins, turn);
+        self.begin_turn(turn);
         self.shared.named.set_report(directives.mounts.as_ref());
         let followed = self.shared.evacuations.open().iter();
         let has_changed = !followed

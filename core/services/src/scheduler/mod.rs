@@ -389,7 +389,7 @@ impl Replicated for Services {
     /// they are used while the step is finished.
     fn on_event(&mut self, now: Now, event: &Event, step: &mut Writes) {
         let turn = &mut Turn { now, step };
-        self.tell_volumes(ToVolumes::StepBegins, turn);
+        self.begin_turn(turn);
         self.shared.pool.on_event(now, event);
         self.shared.kills.on_event(event);
         self.handle_event(event, turn);
@@ -402,7 +402,7 @@ impl Replicated for Services {
     /// Handles one request, and then finishes the step. A rejected request returns early.
     fn on_request(&mut self, now: Now, request: Request, step: &mut Writes) -> Answer {
         let turn = &mut Turn { now, step };
-        self.tell_volumes(ToVolumes::StepBegins, turn);
+        self.begin_turn(turn);
         let reply = self.handle_request(request, turn)?;
         self.end_step(&[], turn);
         Ok(reply)
@@ -446,7 +446,7 @@ impl Replicated for Services {
 
     fn on_tick(&mut self, now: Now, step: &mut Writes) {
         let turn = &mut Turn { now, step };
-        self.tell_volumes(ToVolumes::StepBegins, turn);
+        self.begin_turn(turn);
         self.end_step(&[], turn);
     }
 

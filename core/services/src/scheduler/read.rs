@@ -75,6 +75,7 @@ impl Services {
             },
             is_pending: self.deployments.is_pending(id),
             step_run: service.step_run().cloned(),
+            step_outcome: service.step_outcome(),
         })
     }
 

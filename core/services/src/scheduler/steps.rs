@@ -1,17 +1,28 @@
 //! Decides which steps a change runs, and which apps it takes over from the deployments that it
 //! supersedes.
 
-use super::Services;
+use super::{Services, Turn};
 use crate::api::{AppChange, Change, Error, StepOutcome};
 use crate::catalog::{Proposal, Renewal};
 use crate::definition::{Definition, PathId};
 use crate::service::Service;
+use crate::volumes::Input as ToVolumes;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 impl Services {
+    /// Call this first for each event, request and tick. It handles a restore of the masters.
+    pub(super) fn begin_turn(&mut self, turn: &mut Turn<'_>) {
+        if self.volumes.has_new_rescue() {
+            for (id, order) in self.deployments.open_run_orders() {
+                self.touch_service(&id, turn, |service, cx| service.doubt_order(order, cx));
+            }
+        }
+        self.tell_volumes(ToVolumes::StepBegins, turn);
+    }
+
     /// The apps that the deployment of `change` needs besides the differences in `proposal`.
     pub(super) fn renewals(
         &self,

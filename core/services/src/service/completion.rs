@@ -16,6 +16,10 @@ pub(super) struct Completion {
     run: Option<StepRun>,
     /// With [`Restart::OnFailure`]: how many up-to-date tasks have exited with 0.
     exits: u32,
+    /// An order that was open when the masters were restored from a backup. It may have run since
+    /// that backup, so it counts as a run with an unknown outcome.
+    #[serde(default)]
+    doubtful_order: Option<Version>,
 }
 
 /// Where a step stands in its current deployment.
@@ -34,7 +38,19 @@ impl Service {
     }
 
     pub fn step_outcome(&self) -> Option<StepOutcome> {
+        if self.completion.doubtful_order.is_some() {
+            return Some(StepOutcome::Unknown);
+        }
         self.step_run()?.outcome
+    }
+
+    /// Keeps the step from being launched for `order`, after a restore of the masters.
+    pub fn doubt_order(&mut self, order: Version, cx: &mut Context<'_>) {
+        // If the backup has the launch, the task's status gives the outcome.
+        if self.step_run().is_none_or(|run| run.order != order) {
+            self.completion.doubtful_order = Some(order);
+            self.store(cx);
+        }
     }
 
     pub(super) fn is_step(&self) -> bool {
@@ -52,8 +68,11 @@ impl Service {
         let is_restarted_by_user = active.restarted_at == order;
         match self.step_run() {
             Some(run) if run.order == order => run.outcome.map_or(Stage::Running, Stage::Ended),
+            _ if self.completion.doubtful_order == Some(order) => {
+                Stage::Ended(StepOutcome::Unknown)
+            }
             // The earlier run was lost after this order had been accepted.
-            Some(run) if run.outcome == Some(StepOutcome::Unknown) && !is_restarted_by_user => {
+            _ if self.step_outcome() == Some(StepOutcome::Unknown) && !is_restarted_by_user => {
                 Stage::Ended(StepOutcome::Unknown)
             }
             _ => Stage::Due,
@@ -105,6 +124,7 @@ impl Service {
             return;
         };
         assert!(self.tasks.all().is_empty(), "a step has at most one task");
+        self.completion.doubtful_order = None;
         self.completion.run = Some(StepRun {
             order,
             task_id: task.id.clone(),
@@ -192,8 +212,14 @@ impl Service {
     }
 
     fn describe_failure(&self, outcome: StepOutcome) -> Option<String> {
-        let run = self.step_run()?;
         let id = &self.id;
+        if self.completion.doubtful_order.is_some() {
+            return Some(format!(
+                "the masters were restored from a backup, and the step may have run since. Check \
+                 what it has done, and then run it again with `tepui restart {id}`"
+            ));
+        }
+        let run = self.step_run()?;
         let failure = self
             .last_failure
             .as_ref()

@@ -97,6 +97,11 @@ impl SearchState {
 }
 
 impl Volumes {
+    /// Whether the masters were restored from a backup, and no step has run since.
+    pub fn has_new_rescue(&self) -> bool {
+        self.search.is_new
+    }
+
     /// Marks the records of attached and kept volumes as unverified, if this is the first step
     /// after the masters were restored from a backup (a rescue). The agents may have newer data, so
     /// no volume expires until an offer has confirmed its record. Call this first in each step.

@@ -47,6 +47,14 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>) -> Result<Plan, Sto
             ));
             plan.planned.preview.ends = current.runs.len();
         }
+        Change::Release { .. } if !current.row.is_held() => {
+            return Err(Refusal::Invalid(format!("Job {name} has no held run.")).into());
+        }
+        Change::Release { .. } => {
+            let call = Call::new("POST", format!("{own}/release"), None);
+            plan = Plan::new(["Release", "Released"], &what, call);
+            plan.say("Starts the runs that were due before the restore. They may have run before.");
+        }
         Change::DeleteJob { .. } => {
             plan = Plan::new(["Delete", "Deleted"], &what, Call::new("DELETE", own, None));
             plan.say("Its definition and its history are removed.");

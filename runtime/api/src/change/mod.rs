@@ -220,6 +220,8 @@ pub enum Change {
     Enable { job: String },
     /// Kill the active runs, without retries.
     Abort { job: String },
+    /// Start the runs of a job that are held after a restore of the masters.
+    Release { job: String },
     /// Remove a job.
     DeleteJob { job: String },
     /// Add work to the queue.
@@ -231,6 +233,8 @@ pub enum Change {
     CancelSubmission { submission: String },
     /// Queue the failed and the cancelled members of a submission again.
     RetrySubmission { submission: String },
+    /// Start the members of a submission that are held after a restore of the masters.
+    ReleaseSubmission { submission: String },
 }
 
 /// What a change will do.
@@ -379,6 +383,8 @@ impl Change {
         match self {
             Change::RunJob { .. }
             | Change::Abort { .. }
+            | Change::Release { .. }
+            | Change::ReleaseSubmission { .. }
             | Change::CancelSubmission { .. }
             | Change::RetrySubmission { .. } => Verb::RunJobs,
             Change::PutJob { .. }
@@ -401,7 +407,9 @@ impl Change {
             | Change::Rollback { .. }
             | Change::Cancel { .. } => Object::All,
             // The scheduler checks the submission's name and its submitter.
-            Change::CancelSubmission { .. } | Change::RetrySubmission { .. } => Object::All,
+            Change::CancelSubmission { .. }
+            | Change::RetrySubmission { .. }
+            | Change::ReleaseSubmission { .. } => Object::All,
             _ if self.is_of_named_volume() => named_volumes::object(self.name()),
             _ if self.api() == Api::Marathon => Object::App(absolute(self.name())),
             _ => Object::Job(self.name().to_string()),
@@ -418,9 +426,9 @@ impl Change {
             Change::PutJob { definition } | Change::Submit { definition } => {
                 definition["name"].as_str().unwrap_or_default()
             }
-            Change::CancelSubmission { submission } | Change::RetrySubmission { submission } => {
-                submission
-            }
+            Change::CancelSubmission { submission }
+            | Change::RetrySubmission { submission }
+            | Change::ReleaseSubmission { submission } => submission,
             Change::Scale { app, .. }
             | Change::Restart { app }
             | Change::Revert { app, .. }
@@ -442,6 +450,7 @@ impl Change {
             | Change::Disable { job }
             | Change::Enable { job }
             | Change::Abort { job }
+            | Change::Release { job }
             | Change::DeleteJob { job } => job,
         }
     }
@@ -465,9 +474,12 @@ impl Change {
             // Link to the list, because volumes can belong to an app that was already destroyed.
             (Change::TakeBack { .. } | Change::DeleteVolumes { .. }, _) => of.link(&[list], &[]),
             (Change::Submit { .. }, _) => of.link(&["queue"], &[]),
-            (Change::CancelSubmission { .. } | Change::RetrySubmission { .. }, _) => {
-                of.link(&["queue", name], &[])
-            }
+            (
+                Change::CancelSubmission { .. }
+                | Change::RetrySubmission { .. }
+                | Change::ReleaseSubmission { .. },
+                _,
+            ) => of.link(&["queue", name], &[]),
             (Change::PutGroup { .. } | Change::DestroyGroup { .. }, _) => {
                 of.link(&[list], &[("q", name)])
             }
@@ -522,6 +534,7 @@ impl Change {
             Change::Submit { definition } => queue::submit(to, self.name(), definition),
             Change::CancelSubmission { submission } => queue::cancel(to, submission),
             Change::RetrySubmission { submission } => queue::retry(to, submission),
+            Change::ReleaseSubmission { submission } => queue::release(to, submission),
             _ if is_root => apps::plan(&long, to, may_force),
             _ if self.api() == Api::Marathon => {
                 apps::plan(&long, to, may_force).map_err(|stop| blame_id(self.name(), stop))

@@ -3,7 +3,7 @@
 use super::Plan;
 use crate::answer::Refusal;
 use crate::model::AgentState;
-use crate::schedulers::queue::{self, Address, Checked, PATH, check_release};
+use crate::schedulers::queue::{self, Address, Checked, PATH, Submission, check_release};
 use crate::schedulers::{Call, Connection, Stop, counted};
 use serde_json::Value;
 
@@ -50,7 +50,7 @@ fn large_agents(to: &Connection<'_>, needs: &Checked) -> u64 {
 }
 
 pub(super) fn cancel(to: &mut Connection<'_>, id: &str) -> Result<Plan, Stop> {
-    let (mut plan, counts) = of_existing(to, id, ["Cancel", "Cancelled"])?;
+    let (mut plan, Submission { counts, .. }) = of_existing(to, id, ["Cancel", "Cancelled"])?;
     // The form's other button is named "Cancel".
     plan.planned.preview.button = "Cancel the submission".to_string();
     plan.planned.preview.ends = counts.running as usize;
@@ -72,7 +72,7 @@ pub(super) fn cancel(to: &mut Connection<'_>, id: &str) -> Result<Plan, Stop> {
 }
 
 pub(super) fn retry(to: &mut Connection<'_>, id: &str) -> Result<Plan, Stop> {
-    let (mut plan, counts) = of_existing(to, id, ["Retry", "Retried"])?;
+    let (mut plan, Submission { counts, .. }) = of_existing(to, id, ["Retry", "Retried"])?;
     if counts.unsuccessful() == 0 {
         let text = format!("Submission {id} has no member that failed or was cancelled.");
         return Err(Refusal::Invalid(text).into());
@@ -83,12 +83,24 @@ pub(super) fn retry(to: &mut Connection<'_>, id: &str) -> Result<Plan, Stop> {
     Ok(plan)
 }
 
+pub(super) fn release(to: &mut Connection<'_>, id: &str) -> Result<Plan, Stop> {
+    let (mut plan, row) = of_existing(to, id, ["Release", "Released"])?;
+    if !row.held {
+        return Err(Refusal::Invalid(format!("Submission {id} is not held.")).into());
+    }
+    let members = counted(row.counts.waiting, "held member");
+    plan.say(format!(
+        "Starts {members}, which may have run since the backup."
+    ));
+    Ok(plan)
+}
+
 /// The first of `verbs` is also the last segment of the request's path.
 fn of_existing(
     to: &mut Connection<'_>,
     id: &str,
     verbs: [&str; 2],
-) -> Result<(Plan, queue::Counts), Stop> {
+) -> Result<(Plan, Submission), Stop> {
     let verb = verbs[0].to_lowercase();
     if let Some(Address { id, index: Some(_) }) = Address::parse(id) {
         let text = format!("You can {verb} only a whole submission: use {id}.");
@@ -97,5 +109,5 @@ fn of_existing(
     let row = queue::one(to, id, true)?.row;
     let call = Call::new("POST", format!("{PATH}/{}/{verb}", row.id), None);
     let what = format!("submission {} ({}, by {})", row.id, row.name, row.submitter);
-    Ok((Plan::new(verbs, &what, call), row.counts))
+    Ok((Plan::new(verbs, &what, call), row))
 }

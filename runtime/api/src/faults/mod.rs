@@ -65,7 +65,10 @@ pub const SCHEDULED: [(&str, &str); 11] = [
         APP_DEPLOYMENT_FAILED,
         "An app's last deployment failed, and the app has not been changed since.",
     ),
-    (JOB_FAILED, "A job's last run failed or was missed."),
+    (
+        JOB_FAILED,
+        "A job's last run failed or was missed, or work is held after a restore.",
+    ),
     (
         NETWORK_PROBLEM,
         "A host cannot use the cluster network, or cannot reach another host on it.",

@@ -264,6 +264,7 @@ pub(crate) fn deployments(to: &mut Connection<'_>, id: &str) -> Result<Rows<Depl
     Ok(Rows {
         hints: Vec::new(),
         failing: None,
+        held: super::HeldWork::default(),
         scheduler: to.scheduler().clone(),
         total,
         items: items.collect(),

@@ -1,7 +1,7 @@
 //! Jobs and their runs, from Chronos' API.
 
 use super::report::report;
-use super::{Call, Connection, Rows, Scheduler, Stop, Wanted, with_query};
+use super::{Call, Connection, HeldWork, Rows, Scheduler, Stop, Wanted, with_query};
 use crate::answer::Refusal;
 use crate::link::encoded;
 use crate::time::{Moment, clock_millis};
@@ -120,6 +120,12 @@ impl Job {
             .filter(|run| run.status != "succeeded")?;
         let text = format!("Last run {}: {}", last.status, last.note());
         Some(text.trim_end_matches([':', ' ']).to_string())
+    }
+
+    /// Whether a run waits for a release, after a restore of the masters.
+    #[must_use]
+    pub fn is_held(&self) -> bool {
+        self.waiting.iter().any(|one| one.reason == "held")
     }
 
     /// Why an active run is blocked. Waiting for the next scheduled time does not count.
@@ -348,6 +354,8 @@ pub(crate) fn jobs(to: &mut Connection<'_>, wanted: &Wanted<'_>) -> Result<Rows<
         total: usize,
         #[serde(default)]
         counts: BTreeMap<String, u32>,
+        #[serde(default)]
+        held: HeldWork,
         jobs: Vec<Job>,
     }
     let query = [
@@ -359,6 +367,7 @@ pub(crate) fn jobs(to: &mut Connection<'_>, wanted: &Wanted<'_>) -> Result<Rows<
     let listed: Listed = to.get(with_query("/scheduler/status", &query))?;
     Ok(Rows {
         counts: listed.counts,
+        held: listed.held,
         ..wanted.rows(to.scheduler(), listed.jobs, listed.total)
     })
 }

@@ -14,6 +14,7 @@ pub(crate) mod deployments;
 pub mod editor;
 mod graph;
 mod group;
+mod held;
 pub(crate) mod jobs;
 pub mod named;
 pub mod named_volumes;
@@ -43,6 +44,7 @@ pub use definitions::ListedDefinition;
 pub use deployments::{ChangeReport, Deployment, Step, StepApp};
 pub use graph::Graph;
 pub use group::{GroupDetail, Member};
+pub use held::HeldWork;
 pub use jobs::{Attempt, Durations, Job, JobDetail, Run, Totals, Waiting, instant};
 pub use notices::{ForcedStop, Notices};
 pub use pods::Container;
@@ -103,6 +105,9 @@ pub struct Rows<T> {
     /// All apps whose current definition failed recently. `None` if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failing: Option<Vec<String>>,
+    /// In a list of jobs: what a restore of the masters holds, whatever its status is.
+    #[serde(default, skip_serializing_if = "HeldWork::is_empty")]
+    pub held: HeldWork,
 }
 
 impl<T> Rows<T> {
@@ -161,6 +166,7 @@ impl<'a> Wanted<'a> {
             counts: BTreeMap::new(),
             hints: Vec::new(),
             failing: None,
+            held: HeldWork::default(),
         }
     }
 }

@@ -128,6 +128,9 @@ report! {
         pub why: Option<String> => "why",
         pub expected_start: Option<Moment> => "expectedStart",
         pub never_fits: bool => "neverFits",
+        /// Whether its waiting members need a release, after a restore of the masters.
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        pub held: bool => "held" if set,
         /// The names of the secrets that its members receive.
         pub secrets: Vec<String> => "secrets",
     }

@@ -395,6 +395,7 @@ impl Rows<Job> {
             "jobs",
             which,
         ));
+        view.faults.extend(self.held.faults(&self.scheduler));
     }
 }
 
@@ -406,7 +407,13 @@ impl<T> Rows<T> {
 
 /// Returns the first `LISTED` problems in order of severity, followed by one entry that counts the
 /// omitted ones.
-fn listed(mut faults: Vec<Fault>, unread: usize, id: &str, list: &str, which: &str) -> Vec<Fault> {
+pub(super) fn listed(
+    mut faults: Vec<Fault>,
+    unread: usize,
+    id: &str,
+    list: &str,
+    which: &str,
+) -> Vec<Fault> {
     let count = faults.len().saturating_sub(LISTED).saturating_add(unread);
     faults.sort_by_key(|fault| fault.severity);
     faults.truncate(LISTED);

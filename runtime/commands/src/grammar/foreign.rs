@@ -206,8 +206,8 @@ pub const FOREIGN_COMMANDS: &[(&str, &str)] = &[
         "`tepui queue retry ID` runs failed or cancelled members again.",
     ),
     (
-        "hold release suspend",
-        "The queue cannot hold work. Use `tepui queue cancel ID`, and later `tepui queue retry \
+        "hold suspend",
+        "To postpone queued work, use `tepui queue cancel ID`, and later `tepui queue retry \
          ID`. `tepui disable JOB` pauses a schedule.",
     ),
     (

@@ -127,6 +127,7 @@ pub const NOUNS: &[Noun] = &[
             ("enable", "enable"),
             ("disable", "disable"),
             ("abort", "abort"),
+            ("release", "release"),
             ("why", "why"),
         ],
         ..PLAIN

@@ -76,6 +76,9 @@ pub async fn answer(
             name: JobName::new(name)?,
         },
         Change::KillAll => Request::KillAll,
+        Change::Release(name) => Request::Release {
+            name: JobName::new(name)?,
+        },
         Change::Complete(id) => Request::Complete {
             task_id: task_id(id)?,
             status: number(body, "statusCode").await?,

@@ -47,7 +47,9 @@ impl From<Error> for Refusal {
     fn from(error: Error) -> Refusal {
         let status = match error {
             Error::Queue(error) => return Refusal::from(error),
-            Error::HasChildren { .. } | Error::Limit { .. } => StatusCode::CONFLICT,
+            Error::HasChildren { .. } | Error::Limit { .. } | Error::NotHeld(_) => {
+                StatusCode::CONFLICT
+            }
             // Chronos returns 400 for unknown jobs and tasks too.
             _ => StatusCode::BAD_REQUEST,
         };

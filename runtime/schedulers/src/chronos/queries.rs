@@ -6,14 +6,14 @@ use crate::chronos::parameters::parameter;
 use crate::chronos::rights::sees;
 use crate::chronos::route::Query;
 use crate::chronos::write::{self, graph, list, metrics, statistics, status};
-use crate::chronos::{Api, changes};
+use crate::chronos::{Api, changes, queue};
 use crate::instance::Parameters;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tepui_api::schedulers::{self, Report};
+use tepui_api::schedulers::{self, HeldWork, Report};
 use tepui_core::access::Action;
 use tepui_core::time::{Now, Wall};
 use tepui_formats::marathon::write::object;
@@ -120,10 +120,14 @@ async fn statuses(api: &Api, asked: &Parameters) -> Result<Response, Refusal> {
     let read = move |jobs: &Jobs, now: Now| {
         let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
         let mut chosen = Vec::new();
+        let mut held = HeldWork::default();
         let is_named = |one: &&Arc<JobStatus>| {
             one.job().name.as_str().contains(&part) && sees(&caller, &one.job().name)
         };
         for one in jobs.jobs().filter(is_named) {
+            if one.is_held() {
+                held.jobs.push(one.job().name.to_string());
+            }
             let outcome = status::last_outcome(one);
             *counts.entry(outcome).or_default() += 1;
             // Check at most four words, since there are only four outcomes. This limits the work
@@ -132,6 +136,7 @@ async fn statuses(api: &Api, asked: &Parameters) -> Result<Response, Refusal> {
                 chosen.push(one);
             }
         }
+        held.submissions.extend(queue::held(&caller, jobs.queue()));
         let page = chosen
             .iter()
             .skip(offset)
@@ -141,12 +146,19 @@ async fn statuses(api: &Api, asked: &Parameters) -> Result<Response, Refusal> {
             now.wall,
             chosen.len(),
             json!(counts),
+            held,
             page.collect::<Vec<_>>(),
         )
     };
-    let (now, total, counts, page) = api.instance.read(read).await?;
+    let (now, total, counts, held, page) = api.instance.read(read).await?;
+    // A trial cluster runs nothing, so it needs no decision.
+    let held = if held.is_empty() || tepui_http::secure::is_trial() {
+        String::new()
+    } else {
+        format!("\"held\":{},", json!(held))
+    };
     let open = format!(
-        "{{\"now\":\"{}\",\"total\":{total},\"counts\":{counts},\"jobs\":[",
+        "{{\"now\":\"{}\",\"total\":{total},\"counts\":{counts},{held}\"jobs\":[",
         format_utc(now)
     );
     Ok(list::json(&open, page, "]}", |(one, waiting)| {

@@ -11,12 +11,13 @@ use tepui_jobs::{Error, Job, JobName, Jobs, Request, Trigger};
 use tepui_process::access::{Caller, Need};
 
 /// One example path for each route, relative to the prefixes.
-const BELOW: [&str; 29] = [
+const BELOW: [&str; 31] = [
     "iso8601",
     "dependency",
     "check",
     "job/{name}",
     "job/{name}/runs",
+    "job/{name}/release",
     "job/success/{name}",
     "job/{name}/task/{id}/progress",
     "task/kill/{name}",
@@ -39,6 +40,7 @@ const BELOW: [&str; 29] = [
     "queue/{id}",
     "queue/{id}/cancel",
     "queue/{id}/retry",
+    "queue/{id}/release",
     "ping",
     "leader",
 ];
@@ -203,9 +205,10 @@ impl Api {
                 self.check_job(status.job())?;
                 self.check_mounts(status.job()).await
             }
-            Request::Run { name, .. } | Request::MarkSuccess { name } | Request::Kill { name } => {
-                self.require(Action::RunJobs, name)
-            }
+            Request::Run { name, .. }
+            | Request::MarkSuccess { name }
+            | Request::Kill { name }
+            | Request::Release { name } => self.require(Action::RunJobs, name),
             Request::Complete { task_id, .. } | Request::Progress { task_id, .. } => {
                 let id = task_id.clone();
                 let find = move |jobs: &Jobs, _| jobs.job_of_task(&id).cloned().ok_or(id);

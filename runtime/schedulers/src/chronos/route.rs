@@ -27,6 +27,7 @@ pub enum Change {
     MarkSuccess(String),
     Kill(String),
     KillAll,
+    Release(String),
     Complete(String),
     Progress(String),
 }
@@ -106,6 +107,7 @@ fn find(method: &str, parts: &[&str]) -> Option<Route> {
         ("DELETE", ["job", name]) => Change::Delete(unescaped(name)),
         ("PUT", ["job", name]) => Change::Run(unescaped(name)),
         ("POST", ["job", name, "runs"]) => Change::OpenRun(unescaped(name)),
+        ("POST", ["job", name, "release"]) => Change::Release(unescaped(name)),
         ("PUT", ["job", "success", name]) => Change::MarkSuccess(unescaped(name)),
         ("POST", ["job", _, "task", id, "progress"]) => Change::Progress(task(id)),
         ("DELETE", ["task", "kill", name]) => Change::Kill(unescaped(name)),

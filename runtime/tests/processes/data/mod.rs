@@ -2,6 +2,7 @@
 //! fail.
 
 mod backups;
+mod held;
 mod lost;
 mod named_story;
 mod operations;

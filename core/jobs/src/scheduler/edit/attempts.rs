@@ -262,6 +262,7 @@ impl Edit<'_> {
     /// Marks all open runs as killed, and returns their number. Each ends as soon as its task has
     /// stopped.
     pub(in crate::scheduler) fn kill(&mut self) -> usize {
+        self.cancel_held_times();
         let count = self.status.runs().len();
         let mut awaited = alloc::vec::Vec::new();
         for run in &mut self.status.state.runs {

@@ -3,7 +3,7 @@
 //! A scheduled time that cannot start yet is not stored as a run: the calendar's cursor just does
 //! not move past it. So a job that is far behind needs no more memory than one that is on time.
 
-use super::{Edit, later, millis};
+use super::{Edit, later, millis, restored};
 use crate::api::run::Round;
 use crate::schedule::Spent;
 use crate::{CatchUp, Cause, Job, JobStatus, Missed, Outcome, Phase, Run, Skipped};
@@ -63,7 +63,7 @@ pub(in crate::scheduler) fn ready_runs(
     };
     runs.iter().take(allowed).filter(move |run| {
         let is_time = matches!(run.phase, Phase::Queued { not_before } if not_before <= now);
-        is_time && launch_deadline(status, run).is_none_or(|last| now <= last)
+        is_time && !status.holds(run) && launch_deadline(status, run).is_none_or(|last| now <= last)
     })
 }
 
@@ -154,7 +154,8 @@ impl Edit<'_> {
         let now = self.context.now;
         let is_over = |run: &&Run| {
             let is_late = || launch_deadline(status, run).is_some_and(|last| last < now);
-            run.is_queued() && (status.job.disabled || run.is_killed || is_late())
+            let is_lost = status.holds(run) && status.is_one_off();
+            run.is_queued() && (status.job.disabled || run.is_killed || is_lost || is_late())
         };
         let over: Vec<_> = self
             .status
@@ -178,6 +179,8 @@ impl Edit<'_> {
             Outcome::Skipped(Skipped::Cancelled)
         } else if job.disabled {
             Outcome::Skipped(Skipped::Disabled)
+        } else if self.status.holds(run) {
+            restored::lost()
         } else if run.drops > 0 {
             Outcome::Missed(Missed::LaunchLost)
         } else if run.due < self.leaderless_before() {
@@ -207,6 +210,8 @@ impl Edit<'_> {
         let has_begun = |run: &Run| !run.is_queued() || run.is_repeated();
         if self.status.has_unreachable_run() {
             Outcome::Skipped(Skipped::Unreachable)
+        } else if self.status.is_held() {
+            restored::blocked()
         } else if self.context.is_blocked || runs.iter().any(has_begun) {
             Outcome::Skipped(Skipped::StillRunning)
         } else if runs.is_empty() {

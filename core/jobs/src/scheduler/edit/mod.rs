@@ -1,8 +1,9 @@
-//! The rules for one job: scheduled times (`due`), attempts (`attempts`), parents (`rounds`) and
-//! results (`results`). Nothing here accesses another job or an index.
+//! The rules for one job: scheduled times (`due`), attempts (`attempts`), parents (`rounds`),
+//! results (`results`) and held runs (`restored`). Nothing here accesses another job or an index.
 
 mod attempts;
 mod due;
+mod restored;
 mod results;
 mod rounds;
 

@@ -83,13 +83,15 @@ impl Edit<'_> {
             record: Arc::clone(&record),
         });
         match record.outcome {
-            Outcome::Succeeded => self.count(true, round),
-            Outcome::Failed => self.count(false, round),
+            Outcome::Succeeded => self.count(true, Some(round)),
+            Outcome::Failed if self.status.has_lost_result(&record) => self.count(false, None),
+            Outcome::Failed => self.count(false, Some(round)),
             Outcome::Missed(_) | Outcome::Skipped(_) => {}
         }
     }
 
-    fn count(&mut self, succeeded: bool, round: Round) {
+    /// Without a `round`, the job's children do not get the result.
+    fn count(&mut self, succeeded: bool, round: Option<Round>) {
         let counters = &mut self.status.state.counters;
         if succeeded {
             counters.success_count = counters.success_count.saturating_add(1);
@@ -102,12 +104,14 @@ impl Edit<'_> {
             counters.last_error = Some(self.context.now);
         }
         let job = &self.status.job;
-        self.results.push_back(ParentResult {
-            parent: job.name.clone(),
-            succeeded,
-            is_soft: job.soft_error,
-            round,
-        });
+        if let Some(round) = round {
+            self.results.push_back(ParentResult {
+                parent: job.name.clone(),
+                succeeded,
+                is_soft: job.soft_error,
+                round,
+            });
+        }
         let limit = self.context.config.disable_after_failures;
         if limit > 0 && counters.errors_since_last_success >= limit && !job.disabled {
             self.status.job = Arc::new(Job {

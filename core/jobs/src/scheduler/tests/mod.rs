@@ -8,6 +8,7 @@ mod network;
 mod parents;
 mod placement;
 mod requests;
+mod restored;
 mod sharing;
 mod stored;
 mod submissions;

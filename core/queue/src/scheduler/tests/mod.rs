@@ -56,6 +56,7 @@ fn the_schema_only_grows() {
     tracer.trace::<super::entry::Member>("queue/member/");
     tracer.trace::<super::cluster::Task>("queue/task/");
     tracer.trace::<super::users::Usage>("queue/user/");
+    tracer.trace::<tepui_core::time::Wall>("queue/skipped");
     let schema = tracer.schema(Some(tepui_core::wire::VERSION));
     schema.pin(env!("CARGO_MANIFEST_DIR"));
 }

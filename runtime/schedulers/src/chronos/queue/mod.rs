@@ -45,6 +45,7 @@ pub enum Route {
     Submit,
     Cancel(SubmissionId),
     Retry(SubmissionId),
+    Release(SubmissionId),
     Forget(SubmissionId),
 }
 
@@ -59,6 +60,7 @@ impl Route {
             ("POST", []) => Route::Submit,
             ("POST", [text, "cancel"]) => Route::Cancel(id(text)),
             ("POST", [text, "retry"]) => Route::Retry(id(text)),
+            ("POST", [text, "release"]) => Route::Release(id(text)),
             ("DELETE", [text]) => Route::Forget(id(text)),
             _ => return None,
         })
@@ -77,12 +79,18 @@ pub async fn answer(
         Route::Submit => submit(api, body, switch(asked, "dryRun")?).await,
         Route::Cancel(id) => change(api, id, "cancel", Request::Cancel(id)).await,
         Route::Retry(id) => change(api, id, "retry", Request::Retry(id)).await,
+        Route::Release(id) => change(api, id, "release", Request::Release(id)).await,
         Route::Forget(id) => change(api, id, "delete", Request::Forget(id)).await,
     }
 }
 
 fn sees(caller: &Caller, summary: &Summary) -> bool {
     caller.may(Action::ViewJobs, &Object::job(&summary.submission.name))
+}
+
+/// The held submissions that the caller may see.
+pub fn held(caller: &Caller, queue: &Queue) -> impl Iterator<Item = SubmissionId> {
+    (queue.held()).filter(move |id| visible(caller, queue, *id).is_ok())
 }
 
 /// A hidden submission is reported as unknown, because a refusal would reveal its name.
@@ -214,7 +222,7 @@ async fn change(
     decided.map_err(|refusal| forbidden(refusal.message))?;
     caller.specify(&format!("{verb} {id}, {object}"));
     Ok(match ask(api, request).await? {
-        Done::Cancelled { members } | Done::Retried { members } => {
+        Done::Cancelled { members } | Done::Retried { members } | Done::Released { members } => {
             respond(&json!({ "members": members }))
         }
         Done::Forgotten | Done::Submitted { .. } => StatusCode::NO_CONTENT.into_response(),

@@ -66,6 +66,7 @@ pub fn row(row: &Row) -> api::Submission {
             .and_then(Wait::expected_start)
             .map(Moment::from),
         never_fits: summary.never_fits,
+        held: matches!(row.wait, Some(Wait::Held(_))),
         secrets: Vec::from_iter(secrets.map(String::from)),
     }
 }

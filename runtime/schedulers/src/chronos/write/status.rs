@@ -135,6 +135,7 @@ fn wait(waiting: &Waiting) -> api::Waiting {
     let reason = match waiting {
         Waiting::Disabled => "disabled",
         Waiting::Trial => "trial",
+        Waiting::Held => "held",
         Waiting::UsedUp => "usedUp",
         Waiting::Request => "request",
         Waiting::DueTime(_) => "dueTime",

@@ -355,12 +355,12 @@ pub fn notices(view: &AppView) -> Notices {
 
 fn last_run(view: &AppView) -> LastRun {
     let run = view.step_run.as_ref();
-    let outcome = match run.map(|run| run.outcome) {
-        None => "none",
-        Some(None) => "running",
-        Some(Some(StepOutcome::Succeeded)) => "succeeded",
-        Some(Some(StepOutcome::Failed)) => "failed",
-        Some(Some(StepOutcome::Unknown)) => "unknown",
+    let outcome = match view.step_outcome {
+        None if run.is_none() => "none",
+        None => "running",
+        Some(StepOutcome::Succeeded) => "succeeded",
+        Some(StepOutcome::Failed) => "failed",
+        Some(StepOutcome::Unknown) => "unknown",
     };
     LastRun {
         outcome: outcome.into(),

@@ -152,6 +152,9 @@ pub fn one(context: &Context<'_>) -> Result<Response, Stop> {
             false => change("Disable…", Verb::UpdateJobs, "disable"),
         },
     ];
+    if view.row.is_held() {
+        buttons.push(change("Release…", Verb::RunJobs, "release"));
+    }
     if !view.runs.is_empty() {
         buttons.push(change("Kill runs…", Verb::RunJobs, "abort"));
     }

@@ -67,6 +67,9 @@ pub fn one(context: &Context<'_>) -> Result<Response, Stop> {
         links.button(label, Verb::RunJobs, &object, &["change"], &parameters)
     };
     let mut buttons = Vec::new();
+    if view.row.held {
+        buttons.push(button("Release…", "release-submission"));
+    }
     if view.row.counts.unsuccessful() > 0 {
         buttons.push(button("Retry…", "retry-submission"));
     }

@@ -89,6 +89,7 @@ impl Reference {
             | Request::Secrets(_)
             | Request::ChangedSecrets(_)
             | Request::StoreSettings { .. }
+            | Request::Release { .. }
             | Request::Queue(_) => {}
         }
         errors
@@ -178,6 +179,7 @@ impl Reference {
             Request::ChangedSecrets(changes) => self.secrets = self.secrets.updated(changes),
             Request::StoreSettings { .. } => {}
             Request::Queue(_) => unreachable!("the reference has no queue"),
+            Request::Release { .. } => unreachable!("the reference is never restored"),
         }
         self.inform_children();
         done

@@ -13,6 +13,7 @@ pub(super) const ALL: &[Experiment] = &[
     a_failed_step_keeps_the_old_version,
     a_failed_first_step_starts_nothing,
     a_lost_step_is_not_repeated,
+    a_restore_of_the_masters_repeats_no_step,
     a_forced_change_waits_for_the_running_step,
     a_rollback_runs_no_step,
     an_exit_with_0_can_be_final,
@@ -48,7 +49,7 @@ fn deployed(bench: &mut Bench) -> Checked<(App, App)> {
 }
 
 fn outcome(bench: &Bench, step: &App) -> Option<StepOutcome> {
-    bench.view(step).step_run?.outcome
+    bench.view(step).step_outcome
 }
 
 fn apps_follow_their_edges(bench: &mut Bench) -> Checked {
@@ -205,6 +206,30 @@ fn a_lost_step_is_not_repeated(bench: &mut Bench) -> Checked {
         outcome(b, &slow) == Some(StepOutcome::Succeeded)
     })?;
     bench.deploy(&new)
+}
+
+fn a_restore_of_the_masters_repeats_no_step(bench: &mut Bench) -> Checked {
+    let db = bench.checked_app("/shop/db", 1);
+    *bench.program(&db) = Program::healthy_after(9 * SECOND);
+    let (step, web) = step_and_app(bench, SUCCEEDS);
+    let step = awaiting(step, &db, Awaited::Healthy);
+    bench.change(put(&[&db, &step, &web]))?;
+    bench.wait(3 * SECOND)?;
+    let backup = bench.entries.clone();
+    bench.finish(&web)?;
+    bench.rescue(&backup)?;
+    bench.maybe_fail_over()?;
+    bench.stays(5 * MINUTE, "the step does not run again", |b| {
+        b.launched(&step) == 1
+    })?;
+    require(
+        outcome(bench, &step) == Some(StepOutcome::Unknown) && bench.has_failed(&step),
+        "the deployment fails, because the step's outcome is unknown",
+    )?;
+    bench.change(Change::Restart(step.id.clone()))?;
+    bench.within(MINUTE, "a restart repeats it", |b| {
+        outcome(b, &step) == Some(StepOutcome::Succeeded)
+    })
 }
 
 fn a_forced_change_waits_for_the_running_step(bench: &mut Bench) -> Checked {

@@ -65,6 +65,8 @@ enum Verb {
     Cancel(OfSubmission),
     /// Queue the failed and the cancelled members of a submission again.
     Retry(OfSubmission),
+    /// Start the members of a submission that are held after a restore of the masters.
+    Release(OfSubmission),
 }
 
 #[derive(Clone, Debug, Args)]
@@ -106,6 +108,11 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
         Verb::Cancel(one) => {
             let submission = one.address.to_string();
             let change = Change::CancelSubmission { submission };
+            make(session, &change, &common(one.consent), false).map(drop)
+        }
+        Verb::Release(one) => {
+            let submission = one.address.to_string();
+            let change = Change::ReleaseSubmission { submission };
             make(session, &change, &common(one.consent), false).map(drop)
         }
         Verb::Retry(one) => {
