@@ -1,6 +1,8 @@
-# An insecure cluster on one host, for experiments. Every user of the host can start tasks.
+# An insecure cluster on one host, for experiments. Docker hides the user of a connection, so this
+# cluster can only be open to all users of the host and to all tasks, or to nobody.
 #   docker load -i tepui-VERSION.oci.tar
-#   TEPUI_IMAGE=tepui:VERSION docker compose up -d    # then open http://127.0.0.1:5050
+#   export TEPUI_IMAGE=tepui:VERSION TEPUI_OPEN_TO=10.248.0.0/24
+#   docker compose up -d    # then open http://127.0.0.1:5050
 name: tepui
 
 x-part: &part
@@ -9,6 +11,7 @@ x-part: &part
   environment:
     TEPUI_MASTER: &masters 10.248.0.11:5050,10.248.0.12:5050,10.248.0.13:5050
     TEPUI_MASTERS: *masters
+    TEPUI_OPEN_TO: ${TEPUI_OPEN_TO:?set it to 10.248.0.0/24, which gives all users of this host and all tasks control of the cluster}
     TEPUI_INSECURE_REGISTRIES: # from your shell, if it is set there
 x-daemon: &daemon {<<: *part, cap_drop: [ALL]}
 x-master: &master

@@ -17,7 +17,7 @@ use tepui_core::model::AgentInfo;
 use tepui_core::procedure::ProcedureId;
 use tepui_core::wire;
 use tepui_http::secure::{self, Arrival, Name};
-use tepui_process::access::{Caller, Credential, Denied, Gate, How, Identity};
+use tepui_process::access::{Caller, Credential, Denied, Gate, How, Identity, owner};
 use tepui_process::cli::security;
 use tepui_process::driver::Handle;
 use tepui_process::net::{Hello, Kind};
@@ -313,7 +313,7 @@ impl PeerGuard {
     /// Checks that a native connection may act as the kind of node that its hello claims.
     ///
     /// # Errors
-    /// The message for the peer. The refusal is audited.
+    /// The message for the peer. A secure cluster audits the refusal.
     pub(crate) async fn admit(
         &self,
         peer: Peer,
@@ -339,6 +339,9 @@ impl PeerGuard {
             }
             Err(why) => return Err(nameless(why)),
         };
+        if caller.is_open() {
+            owner::admit(arrival).await?;
+        }
         if let Some(needed) = missing_credential(hello.kind, &caller) {
             let why = format!(
                 "This cluster is secure: to connect as {}, {needed}.",
@@ -596,6 +599,7 @@ mod tests {
             to: address,
             is_tls: true,
             peer: None,
+            findings: Arc::default(),
         };
         let admit = || guard.admit(Peer::Inbound(1), &hello, &arrival);
         assert!(admit().await.unwrap_err().contains("has not read its log"));

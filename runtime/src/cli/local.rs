@@ -4,6 +4,7 @@ mod cluster;
 mod directory;
 mod examples;
 mod exposure;
+mod kept;
 mod ports;
 
 use super::supervisor::{StopSignals, Supervisor, print};
@@ -19,8 +20,10 @@ use tepui_agent::container::watchdog;
 use tepui_core::allocator::AgentOrder;
 use tepui_core::resources::written;
 use tepui_isolation::cgroup::Bounds;
+use tepui_process::access::owner;
 use tepui_process::cli::flags::Logging;
 use tepui_process::cli::process::{self, WorkDirLock};
+use tepui_process::cli::security::OpenTo;
 use tepui_process::cli::{Failure, logging, report};
 
 /// The port at which commands look for a master if none is given.
@@ -57,6 +60,8 @@ pub struct Flags {
     /// The address to listen on.
     #[arg(long, env = "TEPUI_IP", default_value_t = IpAddr::V4(Ipv4Addr::LOCALHOST))]
     pub(crate) ip: IpAddr,
+    #[command(flatten)]
+    pub(crate) open_to: OpenTo,
     /// The resources of each agent, for example cpus:4;mem:4096 [default: the host's, divided by
     /// the number of agents].
     #[arg(long, env = "TEPUI_RESOURCES")]
@@ -66,7 +71,8 @@ pub struct Flags {
     /// to a --work-dir that was created without it [default: random].
     #[arg(long = "agent_order", env = "TEPUI_AGENT_ORDER")]
     pub(crate) agent_order: Option<AgentOrder>,
-    /// The directory for all files [default: a temporary directory, deleted on exit].
+    /// The directory for all files [default: a temporary directory, which is deleted on exit unless
+    /// a volume contains files].
     #[arg(long = "work_dir", env = "TEPUI_WORK_DIR")]
     pub(crate) work_dir: Option<PathBuf>,
     /// The directory with the files of Mesos' own web UI.
@@ -102,6 +108,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
 
 async fn serve(flags: &Flags) -> Result<ExitCode, Failure> {
     let signals = StopSignals::listen()?;
+    owner::open_to(&flags.open_to.open_to, flags.ip, false).map_err(Failure::usage)?;
     let ports = Ports::choose(flags)?;
     // A temporary directory is deleted when `temporary` is dropped.
     let (directory, temporary) = match &flags.work_dir {
@@ -119,7 +126,8 @@ async fn serve(flags: &Flags) -> Result<ExitCode, Failure> {
     let live =
         async |supervisor: &mut Supervisor| live(flags, &ports, &directory, supervisor).await;
     let result = Supervisor::new(&directory).run(signals, live).await;
-    if temporary.is_some() {
+    if let Some(temporary) = temporary {
+        let mut has_data = false;
         // After a second Ctrl-C, the agents were killed before they could stop their tasks.
         for number in 1..=flags.agents {
             let work_dir = directory.join(format!("agent-{number}"));
@@ -128,9 +136,14 @@ async fn serve(flags: &Flags) -> Result<ExitCode, Failure> {
                     "cannot kill the tasks of agent-{number}: {error}"
                 ));
             }
+            has_data |= kept::has_data(&work_dir);
         }
-        // With thousands of sandboxes, this takes seconds.
-        report(format_args!("deleting {}", directory.display()));
+        if has_data {
+            kept::announce(&temporary.keep());
+        } else {
+            // With thousands of sandboxes, this takes seconds.
+            report(format_args!("deleting {}", directory.display()));
+        }
     }
     result
 }

@@ -19,6 +19,7 @@ mod masters;
 mod older_copy;
 mod operator_api;
 mod operators;
+mod owner;
 mod parity;
 mod partition;
 mod placement;

@@ -37,7 +37,8 @@ pub(super) async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Fa
     let _lock = WorkDirLock::take(&flags.work_dir)?;
     let listener = listen(flags.listen.ip, flags.port).map_err(Failure::run)?;
     let security = flags.security.start(&flags.applicant())?;
-    exposure::warn(flags.listen.ip, exposure::FIREWALL);
+    flags.security.open(flags.listen.ip)?;
+    exposure::warn(flags.listen.ip);
     let work_dir = WorkDir::create(&flags.work_dir).map_err(failed)?;
     let given = flags.isolation.runtime_dir.as_deref();
     let (run_dir, _run_lock) = RunDir::take(work_dir.root(), given).map_err(failed)?;

@@ -10,7 +10,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use tepui_core::ids::ContainerId;
 use tepui_isolation::cgroup::Group;
-use tepui_isolation::network::{ClientSocket, client_socket, within};
+use tepui_isolation::network::within;
+use tepui_process::net::client_socket::{ClientSocket, client_socket};
 
 /// The maximum number of a process's open files that are examined to find out whether it owns a
 /// socket.

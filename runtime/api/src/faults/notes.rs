@@ -232,7 +232,7 @@ fn unauthenticated(cluster: &Cluster) -> Option<Fault> {
             .map(|one| start(&one.name, 30).to_string()),
     );
     let text = format!(
-        "No authentication beyond loopback on {}: every client that reaches them can run commands",
+        "No authentication beyond loopback on {}: every client in --open_to can run commands",
         names.join(", ")
     );
     let note = Fault::warning(UNAUTHENTICATED, &text, &["masters"]);

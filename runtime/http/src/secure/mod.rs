@@ -23,7 +23,7 @@ mod turns;
 mod wire;
 
 pub use context::{Context, Protocol, Setup, SetupError};
-pub use name::{Arrival, Expect, Name, Peer, Unverified};
+pub use name::{Arrival, Expect, Findings, Name, Peer, Unverified};
 pub use pem::{InvalidPem, from_pem};
 pub use trust::{InvalidPin, Pin, Trust, key_digest, time};
 pub use wire::Wire;

@@ -5,6 +5,8 @@ use super::Pin;
 use percent_encoding::percent_decode_str;
 use std::fmt;
 use std::net::SocketAddr;
+use std::sync::Arc;
+use tokio::sync::OnceCell;
 
 /// The name in a certificate of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -149,4 +151,15 @@ pub struct Arrival {
     pub is_tls: bool,
     /// The client, as its certificate identifies it. `None` if the client has sent no certificate.
     pub peer: Option<Peer>,
+    /// What the server has found out about the client. All requests of the connection share it.
+    pub findings: Arc<Findings>,
+}
+
+/// Facts about a client that are too expensive to find out for each request.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Findings {
+    /// Whether the client may use an insecure cluster. The error is the message for the client.
+    pub admission: OnceCell<Result<(), String>>,
+    /// The ID of the client's container, if the client is an executor.
+    pub container_id: OnceCell<String>,
 }

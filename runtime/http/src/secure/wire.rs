@@ -7,6 +7,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
@@ -34,6 +35,7 @@ impl From<TcpStream> for Wire {
             to: tcp.local_addr().unwrap_or(unknown),
             is_tls: false,
             peer: None,
+            findings: Arc::default(),
         };
         Wire {
             stream: Stream::Plain(tcp),
@@ -54,7 +56,7 @@ impl Wire {
         let arrival = Arrival {
             is_tls: true,
             peer: client,
-            ..*plain
+            ..plain.clone()
         };
         Wire {
             stream: Stream::Tls(Box::new(tls)),

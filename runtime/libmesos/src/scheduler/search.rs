@@ -211,8 +211,8 @@ impl Search {
             }
             (307, Some(leader), _) => Answer::Elsewhere(leader.to_owned()),
             (429 | 503, ..) => Answer::Later(text(response).await?),
-            (401 | 403, ..) => refused(self.login.advice().unwrap_or(text(response).await?)),
-            (400 | 413, ..) => refused(text(response).await?),
+            (401, ..) => refused(self.login.advice().unwrap_or(text(response).await?)),
+            (400 | 403 | 413, ..) => refused(text(response).await?),
             _ => return Err(io::Error::other(format!("it is not a master ({status})"))),
         })
     }

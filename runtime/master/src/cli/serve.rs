@@ -221,7 +221,8 @@ fn peer_guard(ports: &MasterPorts, manager: &AccessManager) -> PeerGuard {
 /// to the runtime of their listener.
 fn listen_on(serving: &Runtime, flags: &Flags) -> Result<TcpListener, Failure> {
     let _entered = serving.enter();
-    exposure::warn(flags.listen.ip, exposure::FIREWALL);
+    flags.security.open(flags.listen.ip)?;
+    exposure::warn(flags.listen.ip);
     listen(flags.listen.ip, flags.port).map_err(Failure::run)
 }
 

@@ -4,7 +4,7 @@ use super::audit::{AUDIT, Audit, AuditLine, LINES_MAX};
 use super::caller::{Caller, FORWARDED_FOR, Refuse, parse_forwarded, refuse_in_plain_text};
 use super::credential::{Credential, Denied, Identity, IdentityProvider};
 use super::permits::{Client, PERMITS_MAX, Permit, Permits};
-use super::streams;
+use super::{owner, streams};
 use crate::http::reply::{Parameters, json};
 use axum::Router;
 use axum::extract::{RawQuery, Request};
@@ -156,7 +156,7 @@ impl Gate {
     }
 
     /// Authenticates the caller of a connection. A credential takes precedence over a host's
-    /// certificate.
+    /// certificate. If the result [is open](Caller::is_open), [`owner::admit`] must agree too.
     ///
     /// # Errors
     /// If the cluster is secure and the credential or certificate is missing or invalid.
@@ -274,7 +274,10 @@ impl Gate {
                 status,
                 reason,
             }) => {
-                self.audit(&caller, &request_line(&head), status, Some(&reason));
+                // An insecure cluster has no audit log.
+                if self.mode() != Mode::Open {
+                    self.audit(&caller, &request_line(&head), status, Some(&reason));
+                }
                 return self.refusal(&head, &arrival, status, &reason);
             }
         };
@@ -320,15 +323,16 @@ impl Gate {
             credential: None,
         };
         let mode = self.mode();
+        let anonymous = || self.anonymous(arrival);
+        let forbidden = |why| Rejected::new(anonymous(), StatusCode::FORBIDDEN, why);
         if mode == Mode::Open {
-            let caller = Caller::new(Identity::open(), arrival.from.ip(), None, self.refuse);
+            let caller = self.admit_owner(arrival, need).await.map_err(forbidden)?;
             return Ok(Admitted {
                 caller,
                 proof,
                 permit: None,
             });
         }
-        let anonymous = || self.anonymous(arrival);
         if need == Need::Public {
             return Ok(Admitted {
                 caller: anonymous(),
@@ -344,7 +348,7 @@ impl Gate {
             .ok_or_else(|| too_many(anonymous()))?;
         // The session cookie is accepted only over TLS.
         let port = arrival.is_tls.then(|| arrival.to.port());
-        let identified = match Credential::in_headers(&head.headers, port) {
+        let mut identified = match Credential::in_headers(&head.headers, port) {
             Ok(credential) => {
                 proof.credential = credential;
                 self.identify(arrival, proof.credential.as_ref()).await
@@ -356,6 +360,14 @@ impl Gate {
             }
             Err(why) => Err(why),
         };
+        if identified.as_ref().is_ok_and(Caller::is_open)
+            && let Err(why) = owner::admit(arrival).await
+        {
+            if need != Need::Anybody || !arrival.is_tls {
+                return Err(forbidden(why));
+            }
+            identified = Err(Denied::Refused(why));
+        }
         let caller = match identified {
             Ok(caller) => self.original_caller(caller, head)?,
             Err(_) if need == Need::Anybody && arrival.is_tls => {
@@ -396,6 +408,16 @@ impl Gate {
                 permit: Some(permit),
             }),
             None => Err(too_many(caller)),
+        }
+    }
+
+    /// The caller of a request to an insecure cluster. The error is the message for the client.
+    async fn admit_owner(&self, arrival: &Arrival, need: Need) -> Result<Caller, String> {
+        let address = arrival.from.ip();
+        match owner::admit(arrival).await {
+            Ok(()) => Ok(Caller::new(Identity::open(), address, None, self.refuse)),
+            Err(_) if need == Need::Public => Ok(self.anonymous(arrival)),
+            Err(why) => Err(why),
         }
     }
 

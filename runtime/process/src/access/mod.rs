@@ -1,17 +1,19 @@
-//! Authentication and authorization for the servers of a secure cluster.
+//! Authentication and authorization for the servers of a cluster.
 //!
 //! Each server puts its router behind a [`Gate`], which attaches a [`Caller`] to every request.
 //! Handlers check the caller's permissions before they act. The rules are in
-//! [`tepui_core::access`].
+//! [`tepui_core::access`]. An insecure cluster has no permissions, and admits only its [`owner`].
 
 mod audit;
 mod caller;
 mod credential;
 mod gate;
 pub mod objects;
+pub mod owner;
 mod permits;
 mod remote;
 mod streams;
+mod tasks;
 
 pub use audit::{AUDIT, Audit, AuditLine};
 pub use caller::{Caller, Forbidden, Refuse};

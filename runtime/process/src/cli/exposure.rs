@@ -27,17 +27,13 @@ pub fn is_open_at(ip: IpAddr) -> bool {
     is_beyond_loopback(ip) && security::mode() < Mode::Secure
 }
 
-/// The advice that masters and agents pass to [`warn`].
-pub const FIREWALL: &str = "Let a firewall admit only hosts that you trust, or make the cluster \
-    secure: a new one with `tepui init`, this one with `tepui security enable`";
-
 /// Logs a warning if `ip` is not a loopback address, unless the process is secure.
-pub fn warn(ip: IpAddr, fix: &str) {
+pub fn warn(ip: IpAddr) {
     if is_open_at(ip) {
         IS_EXPOSED.store(true, Ordering::Relaxed);
         tracing::warn!(
-            "listens on {ip} without authentication: every client that reaches it can run \
-             commands. {fix}"
+            "listens on {ip} without authentication: every client in --open_to can run \
+             commands. `tepui security enable` makes the cluster secure"
         );
     }
 }

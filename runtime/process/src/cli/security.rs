@@ -3,6 +3,7 @@
 mod renewal;
 
 use super::Failure;
+use crate::access::owner::{self, Grant};
 use crate::access::{Audit, Gate, Remote};
 use crate::net::find::Masters;
 use axum::routing::post;
@@ -10,6 +11,7 @@ use clap::Args;
 use parking_lot::RwLock;
 use renewal::{Renewal, Source};
 use std::fmt;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tepui_core::access::Mode;
@@ -43,6 +45,20 @@ pub struct SecurityFlags {
     /// run the scheduler [default in a task: $TEPUI_TOKEN].
     #[arg(long = "token_file", env = "TEPUI_TOKEN_FILE")]
     token_file: Option<PathBuf>,
+    #[command(flatten)]
+    open_to: OpenTo,
+}
+
+/// Who may use an insecure cluster, in addition to its owner.
+#[derive(Clone, Debug, Args)]
+pub struct OpenTo {
+    /// Who else gets full control of an insecure cluster: addresses, ranges and users of this host,
+    /// as in 10.0.0.0/24,user:ana. Their tasks get it too. To listen beyond loopback, an insecure
+    /// cluster needs a range that includes its hosts [default: only this user and root, outside
+    /// tasks].
+    #[arg(long = "open_to", env = "TEPUI_OPEN_TO")]
+    #[arg(value_name = "CALLERS", value_delimiter = ',')]
+    pub open_to: Vec<Grant>,
 }
 
 /// A token on a command line. It is parsed later, because clap's error would print an invalid
@@ -160,6 +176,17 @@ impl SecurityFlags {
         let remote = Remote::new(applicant.masters.clone(), mode);
         let gate = Gate::new(Arc::new(remote), Audit::new(work_dir));
         Ok(Security { directory, gate })
+    }
+
+    /// Applies `--open_to` to this process, which listens on `ip`. Call this after
+    /// [`SecurityFlags::start`].
+    ///
+    /// # Errors
+    /// If an insecure process would listen beyond loopback without a range.
+    pub fn open(&self, ip: IpAddr) -> Result<(), Failure> {
+        // A rescued master has only the cluster's keys there, and issues its identity later.
+        let is_secure = identity().is_some() || self.security_dir.is_some();
+        owner::open_to(&self.open_to.open_to, ip, is_secure).map_err(Failure::usage)
     }
 
     fn check(&self, applicant: &Applicant) -> Result<(), String> {

@@ -2,6 +2,7 @@
 //! of `wire` envelopes; any other is HTTP. In a secure cluster either of them may be inside TLS.
 
 mod answers;
+pub mod client_socket;
 pub mod connection;
 pub mod dial;
 pub mod framing;

@@ -39,11 +39,9 @@ const PLACE_PAUSE: Duration = Duration::from_millis(5);
 
 /// Opens the API's port.
 pub(super) fn listen(flags: &InstanceFlags, kind: Kind) -> Result<TcpListener, Failure> {
+    flags.security.open(flags.ip())?;
     if flags.http_credentials.is_none() {
-        exposure::warn(
-            flags.ip(),
-            "Set --http_credentials, use a firewall, or create a secure cluster with `tepui init`",
-        );
+        exposure::warn(flags.ip());
     }
     if flags.listen_on_stdin {
         let socket = io::stdin().as_fd().try_clone_to_owned();

@@ -124,6 +124,8 @@ impl Cluster<'_> {
             format!("--logging_level={}", flags.logging.logging_level),
             format!("--logging_format={}", flags.logging.logging_format),
         ]);
+        let grants = flags.open_to.open_to.iter();
+        arguments.extend(grants.map(|grant| format!("--open_to={grant}")));
         self.supervisor.start(Component {
             name,
             arguments,

@@ -78,9 +78,9 @@ pub(super) fn print_next_steps(flags: &Flags, host: &str, port: u16) {
         .next()
         .unwrap_or_else(|| String::from("tepui"));
     let files = if flags.work_dir.is_some() {
-        "keeps"
+        "keeps its files"
     } else {
-        "deletes"
+        "deletes its files, unless a volume contains data"
     };
     report(format_args!(
         "the app {APP} and the job {JOB} are starting.\n\n  \
@@ -89,6 +89,6 @@ pub(super) fn print_next_steps(flags: &Flags, host: &str, port: u16) {
          {program} status{master}\n  \
          {program} logs {APP}{master}\n  \
          {program} scale {APP} 3{master}\n\n\
-         Ctrl-C stops the cluster and {files} its files."
+         Ctrl-C stops the cluster and {files}."
     ));
 }

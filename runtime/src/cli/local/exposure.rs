@@ -13,8 +13,8 @@ pub(super) fn announce(ip: IpAddr, port: u16) {
     }
     let user = process::user_name().unwrap_or_else(|| String::from("this user"));
     report(format_args!(
-        "warning: --ip={ip} has no authentication: every client that reaches this host can run \
-         commands as {user}. Leave out --ip, or let a firewall admit only hosts that you trust"
+        "warning: --ip={ip} has no authentication: every client in --open-to can run \
+         commands as {user}"
     ));
     if ip.is_unspecified() {
         let routes = std::fs::read_to_string("/proc/net/fib_trie").unwrap_or_default();

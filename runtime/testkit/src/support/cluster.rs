@@ -1,7 +1,7 @@
 //! The cluster of a test: masters, agents and schedulers, each a process that the test can kill.
 
 use super::{Directory, Running, free_ports, free_stretch, http_json, tepui, until};
-use crate::network::{Namespace, Network};
+use crate::network::{Namespace, Network, open_to_network};
 use crate::node::Node;
 use serde_json::Value;
 use std::io::{BufRead, BufReader};
@@ -196,7 +196,9 @@ impl Cluster {
         let mut command = tepui();
         command.arg(kind).arg(self.master_flag()).args(flags);
         command.arg(format!("--http_port={port}"));
-        command.args(namespace.iter().map(|_| format!("--http_address={ip}")));
+        if namespace.is_some() {
+            open_to_network(command.arg(format!("--http_address={ip}")));
+        }
         let mut node = Node::new(command, address, &self.path(format!("{kind}-{port}")));
         node.namespace = namespace;
         node.start();

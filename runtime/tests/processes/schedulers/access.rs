@@ -93,11 +93,13 @@ fn a_local_cluster_serves_both_apis_also_if_the_usual_ports_are_taken() {
 
 #[test]
 fn the_scheduler_of_jobs_runs_as_an_application() {
-    let site = Cluster::start(1, 1);
+    // The instances are tasks. They call the master, and forward requests to each other.
+    let grant = format!("--open_to=user:{}", nix::unistd::geteuid());
+    let site = Cluster::pair(&[&grant], &[]);
     let service = site.service(&[]);
     let app = json!({
         "id": "chronos", "instances": 2, "cpus": 0.1, "mem": 512,
-        "args": [env!("CARGO_BIN_EXE_tepui"), "cron", site.master_flag()],
+        "args": [env!("CARGO_BIN_EXE_tepui"), "cron", site.master_flag(), grant],
     });
     service.api.post("/v2/apps", &app).expect(201);
     let runs = |app: &serde_json::Value| app["app"]["tasksRunning"] == 2;

@@ -23,6 +23,12 @@ const HUB: u8 = 254;
 /// A hardware address that no interface has, so that frames to it are lost.
 const NOWHERE: &str = "02:00:00:00:00:00";
 
+/// Lets the insecure daemon that `command` starts admit the hub and all nodes. This sets a
+/// variable, because earlier releases would reject the flag.
+pub fn open_to_network(command: &mut Command) {
+    command.env("TEPUI_OPEN_TO", format!("{SUBNET}.0/24"));
+}
+
 /// One network namespace.
 #[derive(Clone, Debug)]
 pub struct Namespace {

@@ -1,12 +1,13 @@
 //! The processes of a cluster. Functions that do not return a `Result` panic on failure.
 
 use crate::client::Api;
-use crate::network::Namespace;
+use crate::network::{Namespace, open_to_network};
 use crate::until;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::fs::{self, OpenOptions};
 use std::io;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
@@ -100,12 +101,16 @@ impl Node {
         }
     }
 
-    /// As [`Node::new`], for a master or an agent: adds `--ip`, `--port` and `--work_dir`.
+    /// As [`Node::new`], for a master or an agent: adds `--ip`, `--port` and `--work_dir`. Beyond
+    /// loopback, the node admits the hosts of its [`Network`](crate::network::Network).
     #[must_use]
     pub fn daemon(mut command: Command, address: &str, work_dir: &Path) -> Node {
         let (ip, port) = address.rsplit_once(':').expect("an address has a port");
         command.args([format!("--ip={ip}"), format!("--port={port}")]);
         command.arg(format!("--work_dir={}", work_dir.display()));
+        if ip.parse().is_ok_and(|ip: IpAddr| !ip.is_loopback()) {
+            open_to_network(&mut command);
+        }
         Node::new(command, address, work_dir)
     }
 

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::{env, fs};
 use tepui_harness::cluster::own_binary;
-use tepui_harness::network::Network;
+use tepui_harness::network::{Network, open_to_network};
 use tepui_harness::node::Node;
 use tepui_sim::machine::Spec;
 use tepui_sim::scenario::Role;
@@ -172,6 +172,7 @@ impl Hosts {
             Spec::Instance(_) => {
                 command.args(["service", "--master", &masters, "--http_address", ip]);
                 command.args(["--http_port=5050", "--mesos_user=root"]);
+                open_to_network(&mut command);
                 command.args(
                     definitions::workload(&run.plan)
                         .map(settings::of_apps)

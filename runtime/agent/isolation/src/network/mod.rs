@@ -35,7 +35,6 @@ mod orphans;
 mod plugin;
 mod program;
 mod record;
-mod socket;
 mod traffic;
 
 pub use attached::{Attached, Dns, Interface};
@@ -51,5 +50,4 @@ pub use netlink::{LinkDetails, link_details};
 pub use networks::{Detaching, Member, Networks, Settings};
 pub use plugin::search_path;
 pub use program::{Children, Output, OwnChildren, Running, run_program};
-pub use socket::{ClientSocket, client_socket};
 pub use traffic::Traffic;

@@ -1,4 +1,4 @@
-//! Authenticates executors in a secure cluster, by their token or by the owner of their socket.
+//! Authenticates executors, by their token or by the owner of their socket.
 //! Executors' requests bypass the gate, which authenticates all other clients. They do not need
 //! TLS, and can reach only the executor's own calls.
 
@@ -11,23 +11,18 @@ use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use parking_lot::Mutex;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::access::{Mode, Rights, Verb};
 use tepui_core::ids::ContainerId;
 use tepui_http::secure::Arrival;
-use tepui_isolation::network::client_socket;
-use tepui_process::access::{Caller, Gate, How, Identity};
+use tepui_process::access::{Caller, Gate, How, Identity, owner};
+use tepui_process::net::client_socket::client_socket;
 use tokio::sync::Semaphore;
 
 /// The maximum number of concurrent searches for the owner of a socket. The limit is needed because
 /// any client can trigger a search.
 const SEARCHES_MAX: usize = 2;
-
-/// How many sockets are remembered with their owners.
-const SOCKETS_MAX: usize = 4_096;
 
 /// How often an unauthenticated executor's stream checks whether the cluster has become secure.
 const MODE_POLL: Duration = Duration::from_secs(5);
@@ -39,7 +34,8 @@ const INVALID: &str = "This executor's token is invalid, or its container has en
 #[derive(Clone, Debug)]
 pub(in super::super) struct OwnExecutor(pub(in super::super) ContainerId);
 
-/// A request extension for an executor that was not authenticated, because the cluster is insecure.
+/// A request extension for an executor that was not authenticated, because the cluster is insecure
+/// and admits it anyway.
 #[derive(Clone, Debug)]
 pub(super) struct Unproven(Arc<Recognizer>, Arrival);
 
@@ -49,9 +45,6 @@ pub(in super::super) struct Recognizer {
     executors: ExecutorApi,
     gate: Gate,
     searches: Arc<Semaphore>,
-    /// Caches the container of each socket, by socket cookie. Most executors send all calls over
-    /// one connection.
-    sockets: Mutex<BTreeMap<u64, ContainerId>>,
 }
 
 impl Recognizer {
@@ -61,11 +54,22 @@ impl Recognizer {
             executors: executors.clone(),
             gate,
             searches: Arc::new(Semaphore::new(SEARCHES_MAX)),
-            sockets: Mutex::default(),
         }
     }
 
+    /// Remembers the result, because most executors send all calls over one connection.
     async fn by_socket(self: &Arc<Self>, arrival: &Arrival) -> Option<ContainerId> {
+        let known = &arrival.findings.container_id;
+        let searching = || async {
+            self.search(arrival)
+                .await
+                .map(|id| id.to_string())
+                .ok_or(())
+        };
+        ContainerId::new(known.get_or_try_init(searching).await.ok()?).ok()
+    }
+
+    async fn search(self: &Arc<Self>, arrival: &Arrival) -> Option<ContainerId> {
         let turn = Arc::clone(&self.searches).acquire_owned().await.ok()?;
         let own = Arc::clone(self);
         let from = arrival.from;
@@ -76,17 +80,10 @@ impl Recognizer {
             let socket = client_socket(from, to).inspect_err(|error| {
                 tracing::warn!("executors without a token are refused: no sock_diag: {error}");
             });
-            let Some(socket) = socket.ok()? else {
-                return containers.executor_at(from, to);
-            };
-            let known = own.sockets.lock().get(&socket.cookie).cloned();
-            let found = known.or_else(|| containers.executor_with(socket))?;
-            let mut sockets = own.sockets.lock();
-            if sockets.len() == SOCKETS_MAX {
-                sockets.clear();
+            match socket.ok()? {
+                Some(socket) => containers.executor_with(socket),
+                None => containers.executor_at(from, to),
             }
-            sockets.insert(socket.cookie, found.clone());
-            Some(found)
         });
         searching.await.ok()?
     }
@@ -169,9 +166,10 @@ pub(in super::super) async fn intercept(
         token_in(&head)
     };
     let has_other = head.headers.contains_key(header::AUTHORIZATION) || arrival.peer.is_some();
+    let needs_proof = mode == Mode::Secure || owner::admit(&arrival).await.is_err();
     let found = match token {
         Some(token) => own.by_token(token),
-        None if mode == Mode::Secure && !has_other => own.by_socket(&arrival).await,
+        None if needs_proof && !has_other => own.by_socket(&arrival).await,
         None => None,
     };
     let Some((caller, container_id)) = found.and_then(|id| Some((own.caller(&id)?, id))) else {
@@ -182,7 +180,7 @@ pub(in super::super) async fn intercept(
             own.gate.audit(&anonymous, &asked, status, Some(INVALID));
             return (status, [(header::WWW_AUTHENTICATE, "Bearer")], INVALID).into_response();
         }
-        if !is_of_executors || mode == Mode::Secure {
+        if !is_of_executors || needs_proof {
             return gate.run(Request::from_parts(head, body)).await;
         }
         // Bypass the gate even though the executor is not authenticated. The gate would close the
@@ -203,6 +201,8 @@ pub(in super::super) async fn intercept(
         true => serve(State(own.executors.clone()), request).await,
         false => operator::serve(State(own.agent.clone()), request).await,
     };
-    own.gate.audit(&caller, &asked, answer.status(), None);
+    if mode != Mode::Open {
+        own.gate.audit(&caller, &asked, answer.status(), None);
+    }
     answer
 }

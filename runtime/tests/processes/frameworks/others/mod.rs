@@ -135,7 +135,7 @@ fn dpark_counts_words_with_a_shuffle() {
     let Some(dpark) = isolated("dpark_counts_words_with_a_shuffle", "dpark") else {
         return;
     };
-    let cluster = Cluster::pair(&[], &["--task_users=ordinary"]);
+    let cluster = Cluster::pair(&["--open_to=user:nobody"], &["--task_users=ordinary"]);
     let home = cluster.path("home");
     fs::create_dir(&home).unwrap();
     chown(&home, Some(NOBODY), Some(NOBODY)).unwrap();

@@ -89,7 +89,9 @@ fn the_dispatcher_reports_kills_and_supervises_drivers() {
         &format!("/etc/zookeeper/conf:{JARS}/*"),
     );
     let url = format!("zk://127.0.0.1:{}/mesos", zookeeper.port);
-    cluster.start_masters(&[&format!("--zk={url}")]);
+    // The drivers are tasks.
+    let grant = format!("--open_to=user:{}", nix::unistd::geteuid());
+    cluster.start_masters(&[&format!("--zk={url}"), &grant]);
     cluster.add_agent(&[LOOPBACK, &format!("--libmesos={}", libmesos().display())]);
     let dispatcher = Dispatcher::start(&spark, &url, "");
     let only_the_dispatcher_is_left = || {

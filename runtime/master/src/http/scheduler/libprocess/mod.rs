@@ -33,7 +33,7 @@ use std::sync::Arc;
 use tepui_core::access::Mode;
 use tepui_http::secure::Arrival;
 use tepui_libprocess::{MessageName, Pid};
-use tepui_process::access::Credential;
+use tepui_process::access::{Credential, owner};
 use tepui_process::cli::flags::Listen;
 use tepui_process::cli::mesos_files::MesosFiles;
 use tepui_process::http::reply::{empty, text};
@@ -72,8 +72,8 @@ pub struct LibprocessFlags {
         default_value_t = false
     )]
     pub libprocess: bool,
-    /// The networks in which those schedulers may run, as in 10.0.3.0/24,10.0.4.7 [default: all in
-    /// an insecure cluster, none in a secure one].
+    /// The networks in which those schedulers may run, as in 10.0.3.0/24,10.0.4.7 [default: all
+    /// that an insecure cluster admits, none in a secure one].
     #[arg(long = "libprocess_networks", env = "TEPUI_LIBPROCESS_NETWORKS")]
     #[arg(value_name = "NETWORKS", value_delimiter = ',', value_parser = network)]
     pub libprocess_networks: Vec<String>,
@@ -182,6 +182,14 @@ impl Translator {
         let ip = arrival.from.ip().to_canonical();
         let name = MessageName::of_path(head.uri.path());
         let pid = sender(&head.headers, ip);
+        if !self.is_secure()
+            && let Err(why) = owner::admit(&arrival).await
+        {
+            if pid.is_some() {
+                refusals::note(&self.mirror, ip, Cause::Stranger, &why);
+            }
+            return text(StatusCode::FORBIDDEN, format!("{why}\n"));
+        }
         let refuse = |cause: Cause| {
             // Record the refusal only for a driver. A client without a pid is not a driver, and
             // reads the reason in the response.

@@ -24,6 +24,7 @@ const SHOWN_MAX: usize = 3;
 pub(super) enum Cause {
     Off,
     Network,
+    Stranger,
     NotLeading,
     Unreachable,
     TooMany,
@@ -36,6 +37,7 @@ impl Cause {
         let rest = match self {
             Cause::Off => "tries to register: start the masters with --libprocess",
             Cause::Network => "is not in the masters' --libprocess_networks",
+            Cause::Stranger => "is not the cluster's owner: add it to the masters' --open_to",
             Cause::NotLeading => "has called a master that did not lead: give it a zk:// address",
             Cause::Unreachable => "cannot be reached: set its LIBPROCESS_PORT, and open that port",
             Cause::TooMany => "must wait: the master serves its maximum of such schedulers",

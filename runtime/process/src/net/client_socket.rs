@@ -27,8 +27,8 @@ const TOP_GROUP: u64 = 1;
 /// A client's socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClientSocket {
-    /// A number that no other socket has until the next boot.
-    pub cookie: u64,
+    /// The user who opened the socket.
+    pub uid: u32,
     /// The inode, as shown in `socket:[..]` under `/proc/PID/fd`.
     pub inode: u32,
     /// The cgroup v2 of the process that opened the socket. `None` for the root cgroup, which some
@@ -104,7 +104,7 @@ fn parse(answer: &[u8]) -> Option<ClientSocket> {
             .next_multiple_of(4);
     }
     Some(ClientSocket {
-        cookie: u64::from_ne_bytes(at(found, 44)?),
+        uid: u32::from_ne_bytes(at(found, 64)?),
         inode,
         cgroup_id: cgroup_id.filter(|id| *id != TOP_GROUP),
     })
@@ -126,6 +126,7 @@ mod tests {
             u64::from(found.inode),
             rustix::fs::fstat(&client).unwrap().st_ino
         );
+        assert_eq!(found.uid, rustix::process::geteuid().as_raw());
         let mapped = |port: u16| format!("[::ffff:127.0.0.1]:{port}").parse().unwrap();
         let again = client_socket(mapped(from.port()), mapped(to.port()));
         assert_eq!(again.unwrap(), Some(found));
