@@ -4,6 +4,7 @@ use alloc::string::{String, ToString};
 use core::fmt;
 use core::net::Ipv4Addr;
 use core::str::FromStr;
+use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -89,14 +90,10 @@ impl FromStr for Subnet {
     type Err = SubnetError;
 
     fn from_str(text: &str) -> Result<Subnet, SubnetError> {
-        let invalid = || SubnetError::Syntax(text.to_string());
-        let (address, prefix) = text.trim().split_once('/').ok_or_else(invalid)?;
-        let given: Ipv4Addr = address.parse().map_err(|_| invalid())?;
-        let prefix: u8 = prefix.parse().map_err(|_| invalid())?;
-        if prefix > 32 {
-            return Err(invalid());
-        }
-        let meant = Subnet::containing(given, prefix);
+        let parsed = text.trim().parse::<Ipv4Net>();
+        let net = parsed.map_err(|_| SubnetError::Syntax(text.to_string()))?;
+        let given = net.addr();
+        let meant = Subnet::containing(given, net.prefix_len());
         if meant.address(0) != given {
             return Err(SubnetError::NotAligned { given, meant });
         }

@@ -1,49 +1,34 @@
 //! The addresses that may connect to internal ports.
 
+use ipnet::IpNet;
 use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
 /// An IP address, or a subnet in CIDR notation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct AddressRange {
-    address: IpAddr,
-    prefix: u8,
-}
+pub struct AddressRange(IpNet);
 
 /// A text that is neither an IP address nor a subnet.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("'{0}' is not an IP address or a subnet: write 203.0.113.7, 10.1.0.0/16 or 2001:db8::/32")]
 pub struct InvalidRange(String);
 
-const fn bits(address: IpAddr) -> u8 {
-    if address.is_ipv4() { 32 } else { 128 }
-}
-
 impl AddressRange {
     pub(super) const fn is_ipv4(self) -> bool {
-        self.address.is_ipv4()
+        matches!(self.0, IpNet::V4(_))
     }
 
     /// Whether this range contains all of `other`.
     #[must_use]
     pub fn covers(self, other: AddressRange) -> bool {
-        let network = |address: IpAddr| {
-            let number = match address {
-                IpAddr::V4(address) => u128::from(address.to_bits()),
-                IpAddr::V6(address) => address.to_bits(),
-            };
-            number.unbounded_shr(u32::from(bits(address) - self.prefix))
-        };
-        self.is_ipv4() == other.is_ipv4()
-            && self.prefix <= other.prefix
-            && network(self.address) == network(other.address)
+        self.0.contains(&other.0)
     }
 
     /// The first and the last byte of a single address. `None` for a subnet.
-    pub(super) const fn outer_bytes(self) -> Option<(u8, u8)> {
-        match self.address {
-            _ if self.prefix < bits(self.address) => None,
+    pub(super) fn outer_bytes(self) -> Option<(u8, u8)> {
+        match self.0.addr() {
+            _ if self.0.prefix_len() < self.0.max_prefix_len() => None,
             IpAddr::V4(address) => Some((address.octets()[0], address.octets()[3])),
             IpAddr::V6(address) => Some((address.octets()[0], address.octets()[15])),
         }
@@ -53,9 +38,7 @@ impl AddressRange {
 impl From<IpAddr> for AddressRange {
     fn from(address: IpAddr) -> AddressRange {
         // A server that listens on IPv6 sees IPv4 clients as `::ffff:a.b.c.d`.
-        let address = address.to_canonical();
-        let prefix = bits(address);
-        AddressRange { address, prefix }
+        AddressRange(address.to_canonical().into())
     }
 }
 
@@ -63,22 +46,17 @@ impl FromStr for AddressRange {
     type Err = InvalidRange;
 
     fn from_str(text: &str) -> Result<AddressRange, InvalidRange> {
-        let invalid = || InvalidRange(text.to_owned());
-        let Some((address, prefix)) = text.trim().split_once('/') else {
-            let address: IpAddr = text.trim().parse().map_err(|_| invalid())?;
+        if let Ok(address) = text.trim().parse::<IpAddr>() {
             return Ok(address.into());
-        };
-        let address: IpAddr = address.parse().map_err(|_| invalid())?;
-        match prefix.parse() {
-            Ok(prefix) if prefix <= bits(address) => Ok(AddressRange { address, prefix }),
-            _ => Err(invalid()),
         }
+        let subnet = text.trim().parse().map(AddressRange);
+        subnet.map_err(|_| InvalidRange(text.to_owned()))
     }
 }
 
 impl fmt::Display for AddressRange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.address, self.prefix)
+        self.0.fmt(f)
     }
 }
 
