@@ -4,6 +4,7 @@
 //! - Each app has one virtual address. Hosts translate it to the address of a ready instance.
 //! - Each container is in the [`Zone`] of its top-level group. It can connect to its own zone, and
 //!   to the apps that allow its zone.
+//! - Within a zone, two containers that both have [`Segments`] must share one to connect.
 //! - Each app has DNS names, which also exist under [`SUFFIX`]. [`View::lookup`] resolves them.
 //!
 //! The app scheduler keeps the authoritative [`View`] in a [`Feed`]. Each host reports its state
@@ -22,6 +23,7 @@ pub mod host;
 mod lookup;
 mod names;
 mod protocol;
+mod segments;
 mod settings;
 mod subnet;
 mod view;
@@ -33,6 +35,7 @@ pub use names::{SUFFIX, Zone, candidates, split_instance_name};
 pub use protocol::{
     HeldPoll, HostReport, JOIN_NAME, Join, LOOPBACK_NAME, POLL_PATH, POLL_WAIT, Poll,
 };
+pub use segments::{Endpoint, Segments};
 pub use settings::{Settings, SettingsError, Tunnel};
 pub use subnet::{Subnet, SubnetError};
 pub use view::{AppEntry, AppNames, Change, HostEntry, InstanceEntry, View};

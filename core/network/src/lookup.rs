@@ -1,7 +1,7 @@
 //! Decides what a DNS name means to a container.
 
 use crate::names::{ALL_INSTANCES, SUFFIX, candidates, split_instance_name};
-use crate::{AppEntry, Overlap, View, Zone};
+use crate::{AppEntry, Overlap, Segments, View, Zone};
 use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -40,6 +40,14 @@ impl Match<'_> {
         Zone::of_app(self.id) != *client
     }
 
+    fn is_separate_from(&self, client: &Zone, segments: &Segments) -> bool {
+        self.app.names.segments.is_separate_from(segments) && !self.is_foreign_to(client)
+    }
+
+    fn admits(&self, client: &Zone, segments: &Segments) -> bool {
+        self.app.admits(self.id, client) && !self.is_separate_from(client, segments)
+    }
+
     /// Whether a container that asks for `name` gets this app, which was found under `candidate`.
     fn answers_short_name(&self, client: &Zone, name: &str, candidate: &str) -> bool {
         let names = &self.app.names;
@@ -66,23 +74,29 @@ impl Match<'_> {
     /// Whether this app keeps its full name `name` from outside DNS. The client has probably been
     /// forgotten in `allowFrom`, or uses an alias without the suffix, and would send its password
     /// to the owner of the public domain.
-    fn withholds(&self, client: &Zone, name: &str) -> bool {
+    fn withholds(&self, client: &Zone, segments: &Segments, name: &str) -> bool {
         self.app.names.is_strict
-            && (self.target == Target::Alias || !self.app.admits(self.id, client))
+            && (self.target == Target::Alias || !self.admits(client, segments))
             && Overlap::of(name) != Overlap::Likely
     }
 }
 
 impl View {
-    /// What the DNS name `name` means in a container of `group`.
+    /// Like [`Self::lookup_from`], for a container without segments.
+    #[must_use]
+    pub fn lookup(&self, group: &str, name: &str) -> Lookup {
+        self.lookup_from(group, &Segments::default(), name)
+    }
+
+    /// What the DNS name `name` means in a container of `group` that has these segments.
     ///
     /// A final dot makes no difference: resolvers send `db.shop` and `db.shop.` as the same query.
     #[must_use]
-    pub fn lookup(&self, group: &str, name: &str) -> Lookup {
+    pub fn lookup_from(&self, group: &str, segments: &Segments, name: &str) -> Lookup {
         let client = Zone::of_group(group);
         let name = name.trim_end_matches('.').to_ascii_lowercase();
         if let Some(full_name) = name.strip_suffix(&format!(".{SUFFIX}")) {
-            return self.lookup_full_name(&client, full_name);
+            return self.lookup_full_name(&client, segments, full_name);
         }
         // After a failed query, resolvers try the name again with each search domain appended.
         if format!(".{name}.").contains(&format!(".{SUFFIX}.")) {
@@ -91,6 +105,7 @@ impl View {
         for candidate in candidates(group, &name) {
             let mut matches = self.matches(&candidate);
             matches.retain(|one| one.answers_short_name(&client, &name, &candidate));
+            matches.retain(|one| !one.is_separate_from(&client, segments));
             // Prefer the container's own zone, so that another group cannot take over the name.
             let rank = |one: &&Match<'_>| (one.is_foreign_to(&client), one.target);
             if let Some(best) = matches.iter().min_by_key(rank) {
@@ -98,7 +113,9 @@ impl View {
             }
         }
         let matches = self.matches(&name);
-        let is_withheld = matches.iter().any(|one| one.withholds(&client, &name));
+        let is_withheld = matches
+            .iter()
+            .any(|one| one.withholds(&client, segments, &name));
         // Public resolvers have no name without a dot, and would only delay the answer.
         if is_withheld || !name.contains('.') {
             Lookup::Unknown
@@ -107,9 +124,9 @@ impl View {
         }
     }
 
-    fn lookup_full_name(&self, client: &Zone, name: &str) -> Lookup {
+    fn lookup_full_name(&self, client: &Zone, segments: &Segments, name: &str) -> Lookup {
         let mut matches = self.matches(name);
-        matches.retain(|one| one.app.admits(one.id, client));
+        matches.retain(|one| one.admits(client, segments));
         // Of the other zones, prefer the one that the name ends with: `/shop/db` to `/db.shop`.
         let rank = |one: &&Match<'_>| {
             let zone = Zone::of_app(one.id);

@@ -1,9 +1,10 @@
 //! What hosts send to the app scheduler, and what a launch tells the host.
 
-use crate::{Subnet, Update, Version};
+use crate::{Endpoint, Segments, Subnet, Update, Version, Zone};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
+use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::ids::AgentId;
@@ -27,6 +28,7 @@ pub const JOIN_NAME: &str = "_cluster";
 pub const LOOPBACK_NAME: &str = "_loopback";
 
 const GROUP_LABEL: &str = "group";
+const SEGMENTS_LABEL: &str = "segments";
 const VERSION_LABEL: &str = "version";
 
 /// A host's request for changes.
@@ -103,16 +105,31 @@ pub struct Join {
     /// The absolute path of the group in which the container resolves names. It also determines
     /// the container's zone.
     pub group: String,
+    /// The container's segments within its zone.
+    pub segments: Segments,
     /// The version of the view at the launch. The host waits briefly for it, so that the container
     /// finds the apps that were created together with its own.
     pub version: Option<Version>,
 }
 
 impl Join {
+    /// The container's place on the network.
+    #[must_use]
+    pub fn endpoint(&self) -> Endpoint {
+        Endpoint {
+            zone: Zone::of_group(&self.group),
+            segments: self.segments.clone(),
+        }
+    }
+
     /// The labels for the `NetworkInfo`.
     #[must_use]
     pub fn labels(&self) -> BTreeMap<String, String> {
         let mut labels = BTreeMap::from([(GROUP_LABEL.into(), self.group.clone())]);
+        if !self.segments.is_empty() {
+            let names = Vec::from_iter(self.segments.0.iter().map(String::as_str));
+            labels.insert(SEGMENTS_LABEL.into(), names.join(","));
+        }
         if let Some(version) = self.version {
             let text = format!("{}.{}.{}", version.term, version.began, version.changes);
             labels.insert(VERSION_LABEL.into(), text);
@@ -120,7 +137,8 @@ impl Join {
         labels
     }
 
-    /// Reads the result of [`Self::labels`]. `None` if the group is missing or invalid.
+    /// Reads the result of [`Self::labels`]. `None` if the group is missing, or if it or the
+    /// segments are invalid.
     #[must_use]
     pub fn from_labels(labels: &BTreeMap<String, String>) -> Option<Join> {
         let group = labels.get(GROUP_LABEL)?;
@@ -128,8 +146,15 @@ impl Join {
         if !group.starts_with('/') || group.len() > 255 || !group.bytes().all(is_allowed) {
             return None;
         }
+        let names = labels.get(SEGMENTS_LABEL).map(|text| text.split(','));
+        let segments: Segments = names.into_iter().flatten().collect();
+        let are_names = segments.0.iter().all(|name| Segments::is_name(name));
+        if !are_names || segments.0.len() > Segments::COUNT_MAX {
+            return None;
+        }
         Some(Join {
             group: group.clone(),
+            segments,
             version: labels.get(VERSION_LABEL).and_then(|text| version(text)),
         })
     }

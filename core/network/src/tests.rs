@@ -22,6 +22,7 @@ fn instance(address: [u8; 4], app: &str, is_ready: bool) -> Change {
         app,
         is_ready,
         number: None,
+        segments: Segments::default(),
     };
     Change::Instance(u32::from_be_bytes(address), Some(entry))
 }
@@ -180,6 +181,7 @@ fn instances_and_aliases_have_names() {
             app: Arc::from("/shop/eu/db"),
             is_ready: false,
             number: Some(number),
+            segments: Segments::default(),
         };
         Change::Instance(address, Some(entry))
     };
@@ -201,6 +203,36 @@ fn instances_and_aliases_have_names() {
     assert_lookups(&view, "/shop my_db unknown\n/shop/eu db-0 10");
     view.apply(&Change::Instance(10, None));
     assert_lookups(&view, "/shop/eu db-0 unknown");
+}
+
+#[test]
+fn an_app_in_other_segments_of_the_zone_has_no_names() {
+    let back = |change| {
+        changed(change, |entry| {
+            entry.names.is_strict = true;
+            entry.names.aliases.insert("sql".into());
+            entry.names.segments = Segments::from_iter(["back"]);
+        })
+    };
+    let view = view_of(&[
+        back(app("/shop/db", 1, &["/blog"])),
+        app("/shop/tool", 2, &[]),
+    ]);
+    let lookup = |group, segments: &[&str], name| {
+        view.lookup_from(group, &segments.iter().copied().collect(), name)
+    };
+    let found = |address| Lookup::Addresses(Vec::from([Ipv4Addr::from_bits(address)]));
+    for name in ["db", "sql", "db.shop", "db.shop.tepui.internal"] {
+        assert_eq!(lookup("/shop", &["front"], name), Lookup::Unknown, "{name}");
+        assert_eq!(
+            lookup("/shop", &["back", "front"], name),
+            found(1),
+            "{name}"
+        );
+        assert_eq!(lookup("/shop", &[], name), found(1), "{name}");
+    }
+    assert_eq!(lookup("/shop", &["front"], "tool"), found(2));
+    assert_eq!(lookup("/blog", &["front"], "db.shop"), found(1));
 }
 
 #[test]
@@ -239,11 +271,19 @@ fn a_host_that_is_far_behind_or_has_another_leader_gets_a_snapshot() {
 fn a_join_survives_its_labels() {
     let join = Join {
         group: "/shop/eu".into(),
+        segments: Segments::from_iter(["Back_1", "front"]),
         version: Some(Feed::new(3, 100).version()),
     };
-    assert_eq!(Join::from_labels(&join.labels()), Some(join));
+    let mut labels = join.labels();
+    assert_eq!(Join::from_labels(&labels), Some(join));
+    let too_many = Vec::from_iter((0..=Segments::COUNT_MAX).map(|number| number.to_string()));
+    for text in ["", "a,,b", "a b", &too_many.join(",")] {
+        labels.insert("segments".into(), text.into());
+        assert_eq!(Join::from_labels(&labels), None, "{text}");
+    }
     let odd = Join {
         group: "/shop\nx".into(),
+        segments: Segments::default(),
         version: None,
     };
     assert_eq!(Join::from_labels(&odd.labels()), None);

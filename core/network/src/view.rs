@@ -1,7 +1,7 @@
 //! Everything that a host needs in order to route, filter and resolve names.
 
 use crate::names::full_name;
-use crate::{Settings, Subnet, Zone};
+use crate::{Endpoint, Segments, Settings, Subnet, Zone};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -45,6 +45,10 @@ pub struct AppNames {
     /// them no name that may be a public domain, and those that are not admitted get no answer
     /// from outside DNS either.
     pub is_strict: bool,
+    /// The segments of the app's latest version. Containers that are separate from them cannot
+    /// resolve its names.
+    #[serde(default)]
+    pub segments: Segments,
 }
 
 impl AppEntry {
@@ -71,6 +75,20 @@ pub struct InstanceEntry {
     /// The instance's number, if it has an identity. Release 0.3.0 neither sends nor reads this.
     #[serde(default)]
     pub number: Option<u32>,
+    /// The segments with which the instance was launched.
+    #[serde(default)]
+    pub segments: Segments,
+}
+
+impl InstanceEntry {
+    /// The instance's place on the network.
+    #[must_use]
+    pub fn endpoint(&self) -> Endpoint {
+        Endpoint {
+            zone: Zone::of_app(&self.app),
+            segments: self.segments.clone(),
+        }
+    }
 }
 
 /// A change of a [`View`]. `None` removes the entry.
@@ -174,7 +192,8 @@ impl View {
         }
     }
 
-    /// Whether a container in the zone `client` may connect to the instance with this address.
+    /// Whether a container in the zone `client` may connect to the instance with this address,
+    /// unless segments separate the two.
     #[must_use]
     pub fn admits(&self, client: &Zone, address: Ipv4Addr) -> bool {
         let Some(instance) = self.instance(address) else {

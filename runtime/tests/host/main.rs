@@ -45,6 +45,7 @@ mod samples;
 mod second_starts;
 mod secrets;
 mod secure;
+mod segments;
 mod statistics;
 mod systemd;
 mod terminals;

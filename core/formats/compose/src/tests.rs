@@ -423,3 +423,27 @@ networks: {back: {attachable: true, labels: {of: network}}}
         assert_eq!(found, count, "{key} in {notes}");
     }
 }
+
+#[test]
+fn networks_become_segments_if_they_separate_services() {
+    let segments = |networks: &str| {
+        let file = format!(
+            "\
+services:
+  web: {{image: web, networks: [front]}}
+  api: {{image: api, networks: [front, back], pre_start: [{{command: migrate}}]}}
+  db: {{image: db, networks: [back]}}
+  vpn: {{image: vpn, x-tepui: {{networks: [{{mode: host}}]}}}}
+networks: {networks}
+"
+        );
+        let project = read(&[("compose.yaml", &file)]).unwrap();
+        let ids = ["web", "api", "api-pre-start-1", "db", "vpn"];
+        json!(ids.map(|id| &app(&project, id)["segments"]))
+    };
+    let both = ["back", "front"];
+    let separate = json!([["front"], both, both, ["back"], null]);
+    assert_eq!(segments("{front: {}, back: {}}"), separate);
+    let one_network = segments("{front: {name: all}, back: {name: all}}");
+    assert_eq!(one_network, json!([null, null, null, null, null]));
+}

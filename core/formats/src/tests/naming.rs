@@ -1,4 +1,4 @@
-//! Tests `stableIdentity` and `aliases`.
+//! Tests `stableIdentity`, `aliases` and `segments`.
 
 use super::*;
 use tepui_services::{UnreachableStrategy, UpgradeStrategy};
@@ -11,6 +11,7 @@ fn an_identity_chooses_the_strategies_and_is_read_back() {
     let [app, pod] = [app, pod].map(|mut member| {
         member["stableIdentity"] = json!(true);
         member["aliases"] = json!(["My_db", "a"]);
+        member["segments"] = json!(["front", "Back"]);
         member
     });
     let members = apps(&json!({ "id": "/shop", "apps": [app], "pods": [pod] })).unwrap();
@@ -21,6 +22,7 @@ fn an_identity_chooses_the_strategies_and_is_read_back() {
         assert_eq!(member.unreachable, UnreachableStrategy::Disabled);
         let written = write_app(&member);
         assert_eq!(written["aliases"], json!(["a", "my_db"]));
+        assert_eq!(written["segments"], json!(["Back", "front"]));
         let with_labels = shown(&member);
         assert_eq!(with_labels.get("stableIdentity"), None);
         for body in [written, with_labels] {

@@ -13,7 +13,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize, Serializer};
 use tepui_core::resources::Scalar;
 use tepui_core::wire;
-use tepui_network::{JOIN_NAME, Join, Zone};
+use tepui_network::{JOIN_NAME, Join, Segments, Zone};
 use tepui_workload::{
     Constraint, Container, ContainerKind, Fetch, Mount, Network, Operator, OptionProblem, Secrets,
     Surroundings,
@@ -489,6 +489,7 @@ impl Job {
     pub(crate) fn join(&self) -> Option<Join> {
         Some(Join {
             group: self.network_group.clone()?,
+            segments: Segments::default(),
             version: None,
         })
     }

@@ -3,7 +3,7 @@
 use super::peers::{self, Layout, Peers};
 use super::table::{Difference, Element, Facts, Subject, Table, Translation};
 use super::{Problem, Targets};
-use crate::{Change, Settings, Subnet, Update, View, Zone};
+use crate::{Change, Endpoint, Settings, Subnet, Update, View};
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::format;
 use alloc::sync::Arc;
@@ -154,8 +154,8 @@ pub struct Setup {
     view: View,
     /// The subnet that the scheduler has assigned to this host.
     assigned: Option<Subnet>,
-    /// The containers on this host, with their zones.
-    containers: BTreeMap<Ipv4Addr, Zone>,
+    /// The containers on this host.
+    containers: BTreeMap<Ipv4Addr, Endpoint>,
     /// The hosts that get no new connections.
     avoided: BTreeSet<Subnet>,
 
@@ -185,7 +185,7 @@ pub struct Setup {
 impl Setup {
     /// `containers` already run on the network. Nothing changes until the first [`Self::apply`].
     #[must_use]
-    pub fn new(now: Time, containers: BTreeMap<Ipv4Addr, Zone>) -> Setup {
+    pub fn new(now: Time, containers: BTreeMap<Ipv4Addr, Endpoint>) -> Setup {
         Setup {
             containers,
             repair_at: now + REPAIR_INTERVAL,
@@ -318,10 +318,10 @@ impl Setup {
         }
     }
 
-    /// Lets a container connect as a member of `zone`. Call [`Self::confirm_container`] after the
+    /// Lets a container connect from this endpoint. Call [`Self::confirm_container`] after the
     /// operations.
-    pub fn add_container(&mut self, address: Ipv4Addr, zone: Zone) {
-        self.containers.insert(address, zone);
+    pub fn add_container(&mut self, address: Ipv4Addr, endpoint: Endpoint) {
+        self.containers.insert(address, endpoint);
         self.changed.insert(Subject::Container(address));
         self.plan(&[Stage::Synchronize]);
     }

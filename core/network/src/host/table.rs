@@ -1,8 +1,9 @@
 //! Derives the elements of the nftables table's sets and maps from the view.
 
 use super::peers::{self, Layout};
-use crate::{Subnet, Tunnel, View, Zone};
+use crate::{Endpoint, InstanceEntry, Subnet, Tunnel, View, Zone};
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr};
@@ -61,6 +62,29 @@ pub enum Element {
     },
     /// A container to which all zones may connect.
     Public(Ipv4Addr),
+    /// A container that has segments.
+    Segmented {
+        /// The number of its zone.
+        zone: usize,
+        /// The container's address.
+        container: Ipv4Addr,
+    },
+    /// A segment from which a container connects.
+    Segment {
+        /// The container's address.
+        container: Ipv4Addr,
+        /// Counts the container's segments from 0.
+        index: usize,
+        /// The segment's number, which is valid only on this host.
+        segment: usize,
+    },
+    /// A segment that may connect to a container.
+    SegmentAllowed {
+        /// The segment's number.
+        segment: usize,
+        /// The container's address.
+        container: Ipv4Addr,
+    },
     /// A container of this host, which may reach itself through its app's address.
     Hairpin(Ipv4Addr),
     /// Another host, whose VXLAN packets are accepted.
@@ -139,18 +163,32 @@ impl Table {
 
     /// Whether the table should be built again, to free the numbers of zones that no longer exist.
     pub fn has_many_unused_zones(&self) -> bool {
-        self.zones.0.len() > 10_000 + 100 * self.elements.len()
+        self.zones.count() > 10_000 + 100 * self.elements.len()
     }
 }
 
-/// Numbers the zones, for this host only. 0 is the mark of a source without a zone.
+/// Numbers the zones and the names of segments, for this host only. 0 is the mark of a source
+/// without a zone.
 #[derive(Debug, Default)]
-struct ZoneNumbers(BTreeMap<Zone, usize>);
+struct ZoneNumbers {
+    zones: BTreeMap<Zone, usize>,
+    /// Zones can share these, because segments are only compared within a zone.
+    segments: BTreeMap<String, usize>,
+}
 
 impl ZoneNumbers {
     fn of(&mut self, zone: &Zone) -> usize {
-        let next = self.0.len() + 1;
-        *self.0.entry(zone.clone()).or_insert(next)
+        let next = self.zones.len() + 1;
+        *self.zones.entry(zone.clone()).or_insert(next)
+    }
+
+    fn of_segment(&mut self, name: &str) -> usize {
+        let next = self.segments.len() + 1;
+        *self.segments.entry(name.into()).or_insert(next)
+    }
+
+    fn count(&self) -> usize {
+        self.zones.len() + self.segments.len()
     }
 }
 
@@ -160,7 +198,7 @@ pub(super) struct Facts<'a> {
     pub layout: &'a Layout,
     pub view: &'a View,
     /// The containers on this host. The view lacks those of jobs, and those that are starting.
-    pub containers: &'a BTreeMap<Ipv4Addr, Zone>,
+    pub containers: &'a BTreeMap<Ipv4Addr, Endpoint>,
     pub unresponsive: &'a BTreeSet<Subnet>,
 }
 
@@ -211,21 +249,31 @@ impl Facts<'_> {
         let mut elements = BTreeSet::new();
         let is_local = self.layout.own.contains(container);
         let instance = self.view.instance(container);
-        let zone_in_view = instance.map(|instance| Zone::of_app(&instance.app));
+        let in_view = instance.map(InstanceEntry::endpoint);
         // The view may still list the previous container with this address. A container from
         // before a change of this host's subnet has an address that belongs to another host.
-        let own_zone = match (self.containers.get(&container), &zone_in_view) {
-            (Some(zone), _) if is_local => zone,
-            (_, Some(zone)) => zone,
+        let own = match (self.containers.get(&container), &in_view) {
+            (Some(endpoint), _) if is_local => endpoint,
+            (_, Some(endpoint)) => endpoint,
             (_, None) => return elements,
         };
-        let zone = zones.of(own_zone);
+        let zone = zones.of(&own.zone);
         elements.insert(Element::Zone { container, zone });
         elements.insert(Element::Allowed { zone, container });
+        for (index, name) in own.segments.0.iter().enumerate() {
+            let segment = zones.of_segment(name);
+            elements.insert(Element::Segmented { zone, container });
+            elements.insert(Element::Segment {
+                container,
+                index,
+                segment,
+            });
+            elements.insert(Element::SegmentAllowed { segment, container });
+        }
         if is_local {
             elements.insert(Element::Hairpin(container));
         }
-        if zone_in_view.as_ref() != Some(own_zone) {
+        if in_view.as_ref() != Some(own) {
             return elements;
         }
         if let Some(app) = instance.and_then(|instance| self.view.apps().get(&instance.app)) {

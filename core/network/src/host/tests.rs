@@ -3,8 +3,8 @@
 use super::follower::is_behind;
 use super::*;
 use crate::{
-    AppEntry, AppNames, Change, Feed, HostEntry, InstanceEntry, Join, Settings, Tunnel, Version,
-    Zone,
+    AppEntry, AppNames, Change, Feed, HostEntry, InstanceEntry, Join, Segments, Settings, Tunnel,
+    Version, Zone,
 };
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -61,6 +61,7 @@ impl Case {
             app: app.into(),
             is_ready,
             number: None,
+            segments: Segments::default(),
         };
         let address = container(number).to_bits();
         self.feed.publish(Change::Instance(address, Some(instance)));
@@ -129,7 +130,8 @@ fn only_a_removed_backend_loses_its_flows() {
 fn a_new_container_does_not_inherit_the_policy_of_its_address() {
     let mut case = Case::with_apps(1);
     let container = container(2);
-    case.setup.add_container(container, Zone::of_group("/b"));
+    case.setup
+        .add_container(container, Zone::of_group("/b").into());
     let of_zone = |zone| {
         vec![
             Element::Zone { container, zone },
@@ -147,7 +149,8 @@ fn a_new_container_does_not_inherit_the_policy_of_its_address() {
 #[test]
 fn a_container_does_not_start_without_its_rules() {
     let mut case = Case::with_apps(1);
-    case.setup.add_container(container(9), Zone::of_group("/b"));
+    case.setup
+        .add_container(container(9), Zone::of_group("/b").into());
     assert_eq!(case.execute(true).len(), 2);
     let confirmed = case.setup.confirm_container(container(9));
     assert_eq!(confirmed, Err(Problem::NotRoot));
@@ -183,6 +186,7 @@ fn launches_wait_only_briefly_after_one_has_given_up() {
     let at = |seconds| Time::ZERO + Duration::from_secs(seconds);
     let join = Join {
         group: "/".into(),
+        segments: Segments::default(),
         version: None,
     };
     let mut follower = Follower::default();

@@ -5,7 +5,7 @@ use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use serde::{Deserialize, Serialize};
-use tepui_network::{SUFFIX, Zone, split_instance_name};
+use tepui_network::{SUFFIX, Segments, Zone, split_instance_name};
 
 /// The longest part of a host name that comes from the app's id. With a hyphen and a number, it
 /// still fits a DNS label.
@@ -20,6 +20,9 @@ pub struct Naming {
     pub has_identity: bool,
     /// Further DNS names within the app's top-level group (`aliases`).
     pub aliases: BTreeSet<String>,
+    /// The parts of its top-level group that the app can reach, and resolve (`segments`).
+    #[serde(default)]
+    pub segments: Segments,
 }
 
 impl App {

@@ -144,9 +144,10 @@ impl NetworkAccess for Routing {
         }
     }
 
-    fn joining_network(&self, id: &PathId) -> Network {
+    fn joining_network(&self, app: &App) -> Network {
         Network::joining(&Join {
-            group: id.ancestors().next().unwrap_or("/").into(),
+            group: app.id.ancestors().next().unwrap_or("/").into(),
+            segments: app.naming.segments.clone(),
             version: Some(self.network.feed().version()),
         })
     }

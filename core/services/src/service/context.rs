@@ -144,7 +144,7 @@ pub trait NetworkAccess {
     fn excluded_agents(&self, app: &App) -> BTreeSet<AgentId>;
 
     /// The network in the launch of an app's task on the cluster network.
-    fn joining_network(&self, id: &PathId) -> Network;
+    fn joining_network(&self, app: &App) -> Network;
 }
 
 /// What an app can read about the agents of its volumes.

@@ -419,7 +419,7 @@ impl Service {
                 names::add(&mut member.spec, app, number);
             }
             if app.network.is_cluster() {
-                group.network = cx.network.joining_network(&self.id);
+                group.network = cx.network.joining_network(app);
                 for member in &mut group.members {
                     member.spec.network.clone_from(&group.network);
                 }
@@ -438,7 +438,7 @@ impl Service {
             );
             names::add(&mut spec, app, number);
             if app.network.is_cluster() {
-                spec.join_cluster_network(cx.network.joining_network(&self.id));
+                spec.join_cluster_network(cx.network.joining_network(app));
             }
             cx.shared
                 .pool

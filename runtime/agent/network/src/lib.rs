@@ -3,7 +3,7 @@
 //! - One WireGuard or VXLAN device, [`DEVICE`], connects the host to all others.
 //! - The CNI plugin `ptp` gives each container a routed veth pair. All of a container's packets
 //!   therefore pass the host's firewall, also those to a container on the same host.
-//! - One nftables table translates virtual addresses, and keeps zones apart.
+//! - One nftables table translates virtual addresses, and keeps zones and segments apart.
 //! - ICMP echo requests through the tunnel find the hosts that must not get new connections.
 //!
 //! The kernel carries all traffic, so connections do not depend on the agent's process.
@@ -22,6 +22,7 @@ mod network;
 mod peers;
 mod probe;
 mod programs;
+mod resolver;
 mod rules;
 
 pub use checks::{check_firewall, check_settings, check_support};
@@ -29,6 +30,7 @@ pub use device::is_configured;
 pub use fence::Fence;
 pub use network::{HostNetwork, Options};
 pub use probe::check_peers;
+pub use resolver::redirect_docker_resolver;
 pub use tepui_network::host::{DEVICE, Problem, Status};
 
 use std::fmt::Display;

@@ -14,7 +14,7 @@ use std::thread::{self, JoinHandle};
 use std::{fmt, fs};
 use tepui_isolation::network::Children;
 use tepui_network::host::{Setup, Status, TICK};
-use tepui_network::{Update, Zone};
+use tepui_network::{Endpoint, Update};
 use tracing::{info, warn};
 
 /// What [`HostNetwork::start`] needs.
@@ -25,8 +25,8 @@ pub struct Options {
     pub state_dir: PathBuf,
     /// The directories with CNI plugins.
     pub plugins_dirs: Vec<PathBuf>,
-    /// The containers that already run on the network, with their zones.
-    pub containers: BTreeMap<Ipv4Addr, Zone>,
+    /// The containers that already run on the network.
+    pub containers: BTreeMap<Ipv4Addr, Endpoint>,
 }
 
 /// Keeps the kernel in line with the network's view. Its threads probe the other hosts, and repair
@@ -163,14 +163,14 @@ impl HostNetwork {
         Ok(config.to_string())
     }
 
-    /// Lets a container connect as a member of `zone`. Call this after the CNI plugins have
+    /// Lets a container connect from this endpoint. Call this after the CNI plugins have
     /// attached the container, and before it starts.
     ///
     /// # Errors
     /// If the rules cannot be changed. The container must then not start.
-    pub fn add_container(&self, address: Ipv4Addr, zone: &Zone) -> Result<(), Problem> {
+    pub fn add_container(&self, address: Ipv4Addr, endpoint: Endpoint) -> Result<(), Problem> {
         self.shared.change_host(|host| {
-            host.setup.add_container(address, zone.clone());
+            host.setup.add_container(address, endpoint);
             host.execute_all();
             host.setup.confirm_container(address)
         })

@@ -8,7 +8,7 @@ use tepui_formats::marathon::read::LIFECYCLE_LABEL;
 use tepui_formats::options;
 
 /// Settings that the scheduler encodes as JSON in a label, unless the request has `embed=tepui`.
-const IN_LABELS: [(&str, &str); 8] = [
+const IN_LABELS: [(&str, &str); 9] = [
     ("rollout", "TEPUI_ROLLOUT"),
     ("autoscale", "TEPUI_AUTOSCALE"),
     ("publish", "TEPUI_PUBLISH"),
@@ -17,6 +17,7 @@ const IN_LABELS: [(&str, &str); 8] = [
     ("backup", "TEPUI_BACKUP"),
     ("stableIdentity", "TEPUI_STABLE_IDENTITY"),
     ("aliases", "TEPUI_ALIASES"),
+    ("segments", "TEPUI_SEGMENTS"),
 ];
 
 /// An item of a list of apps or jobs that was requested with `definitions=true`.

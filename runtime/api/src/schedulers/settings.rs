@@ -121,6 +121,7 @@ impl AppDetail {
             ("service ports", joined(ports.into_iter(), ", ")),
             ("aliases", each(&app["aliases"], word)),
             ("stable identity", yes_if_set(&app["stableIdentity"])),
+            ("segments", each(&app["segments"], word)),
             ("allows", each(&app["allowFrom"], word)),
             ("timeouts", keys(&app["timeouts"])),
             ("health checks", each(&app["healthChecks"], health_check)),

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
-use tepui_network::Change;
+use tepui_network::{Change, Segments};
 
 /// The process argument that selects the name server.
 pub const ARGUMENT: &str = "name-server";
@@ -36,6 +36,15 @@ pub struct Changes {
     pub replaces_apps: bool,
     /// The changes of apps and their instances, in order.
     pub apps: Vec<Change>,
-    /// The group of the container with each address. `None` removes the container.
-    pub containers: BTreeMap<Ipv4Addr, Option<String>>,
+    /// The container with each address. `None` removes the container.
+    pub containers: BTreeMap<Ipv4Addr, Option<Client>>,
+}
+
+/// What decides the answers for one container.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Client {
+    /// The group in which it resolves names.
+    pub group: String,
+    /// Its segments.
+    pub segments: Segments,
 }

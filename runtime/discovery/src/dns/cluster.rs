@@ -20,7 +20,7 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_name_feed::{Changes, Start};
+use tepui_name_feed::{Changes, Client, Start};
 use tepui_network::{Lookup, View};
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::oneshot;
@@ -44,8 +44,8 @@ const NOBODY: u32 = 65_534;
 #[derive(Debug, Default)]
 struct Names {
     apps: View,
-    /// The group of each of this host's containers.
-    groups: BTreeMap<Ipv4Addr, String>,
+    /// This host's containers.
+    clients: BTreeMap<Ipv4Addr, Client>,
 }
 
 impl Names {
@@ -56,10 +56,10 @@ impl Names {
         for change in &changes.apps {
             self.apps.apply(change);
         }
-        for (address, group) in changes.containers {
-            match group {
-                Some(group) => self.groups.insert(address, group),
-                None => self.groups.remove(&address),
+        for (address, client) in changes.containers {
+            match client {
+                Some(client) => self.clients.insert(address, client),
+                None => self.clients.remove(&address),
             };
         }
     }
@@ -72,17 +72,17 @@ impl Authority for Arc<RwLock<Names>> {
 
     fn answer(&self, query: &Query, ends: Ends, response: &mut Response<'_>) -> Option<Code> {
         let names = self.read();
-        let group = match ends.client {
-            IpAddr::V4(client) => names.groups.get(&client),
+        let client = match ends.client {
+            IpAddr::V4(client) => names.clients.get(&client),
             IpAddr::V6(_) => None,
         };
-        let Some(group) = group else {
+        let Some(Client { group, segments }) = client else {
             return Some(Code::Refused);
         };
         if query.class != wire::INTERNET || query.name.is_empty() {
             return None;
         }
-        let code = match names.apps.lookup(group, &query.name) {
+        let code = match names.apps.lookup_from(group, segments, &query.name) {
             Lookup::Addresses(addresses) => {
                 if matches!(query.kind, wire::A | wire::ANY) {
                     add_addresses(&addresses, response);
@@ -167,7 +167,7 @@ impl Server {
         std::thread::Builder::new().spawn(move || {
             // However the feed ends, the last state is the best that this process has.
             let _ = follow(feed, &names);
-            if names.read().groups.is_empty() {
+            if names.read().clients.is_empty() {
                 let _ = unneeded.send(());
             }
         })?;

@@ -63,7 +63,7 @@ pub fn ipv4(host: &str) -> Option<Ipv4Addr> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tepui_network::{AppEntry, AppNames, Change, InstanceEntry, Settings, Tunnel};
+    use tepui_network::{AppEntry, AppNames, Change, InstanceEntry, Segments, Settings, Tunnel};
 
     #[test]
     fn a_task_cannot_name_the_address_of_another_app() {
@@ -75,6 +75,7 @@ mod tests {
                 app: app.into(),
                 is_ready: true,
                 number: None,
+                segments: Segments::default(),
             };
             view.apply(&Change::Instance(address.to_bits(), Some(instance)));
         }

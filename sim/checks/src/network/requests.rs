@@ -104,7 +104,10 @@ fn first(id: &PathId) -> App {
 
 /// A version that needs new tasks. Sometimes it leaves the network.
 fn rebuilt(mut app: App, has_network: bool, rng: &mut Rng) -> App {
-    app.env.insert("BUILD".into(), rng.next_u64().to_string());
+    const SEGMENTS: [&[&str]; 4] = [&[], &["front"], &["back"], &["back", "front"]];
+    let build = rng.next_u64();
+    app.env.insert("BUILD".into(), build.to_string());
+    app.naming.segments = SEGMENTS[(build % 4) as usize].iter().copied().collect();
     app.ports = vec![Port {
         name: Some(app.readiness_checks[0].port_name.clone()),
         container_port: 80,
@@ -114,6 +117,7 @@ fn rebuilt(mut app: App, has_network: bool, rng: &mut Rng) -> App {
     app.network = Network::cluster();
     if !has_network || rng.chance(1, 8) {
         app.network = Network::Host;
+        app.naming.segments.0.clear();
         app.routing.allowed.clear();
         app.routing.is_open = false;
     }

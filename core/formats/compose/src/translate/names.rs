@@ -41,12 +41,12 @@ pub(super) fn apply(drafts: &mut [Draft], cx: &mut Context<'_>) {
             .enumerate()
             .map(|(index, draft)| (index, draft.facts.name.clone(), draft.node.clone())),
     );
-    let mut memberships = BTreeSet::new();
+    let mut memberships = Vec::new();
     for index in 0..drafts.len() {
         let found = aliases(index, drafts, &mut wanted);
         cx.check(found);
         let joined = networks(&drafts[index], cx);
-        memberships.extend(cx.check(joined));
+        memberships.push(cx.check(joined).unwrap_or_default());
     }
     for (index, name, node) in wanted {
         let name = name.to_ascii_lowercase();
@@ -67,14 +67,63 @@ pub(super) fn apply(drafts: &mut [Draft], cx: &mut Context<'_>) {
             }
         }
     }
-    if memberships.len() > 1
-        && let Some(node) = cx.model.root.get("networks")
-    {
-        cx.note(
-            node,
-            "are merged: all services of the project can reach each other",
-        );
+    separate(drafts, &memberships, cx);
+}
+
+/// Gives each service its networks as segments, unless every two services share a network.
+fn separate(drafts: &mut [Draft], memberships: &[Vec<String>], cx: &Context<'_>) {
+    let segment_names = segment_names(cx);
+    let mut members = Vec::new();
+    for (index, draft) in drafts.iter().enumerate() {
+        if !is_on_cluster_network(draft) {
+            continue;
+        }
+        let joined = &memberships[step_owner(draft, drafts, cx).unwrap_or(index)];
+        let segment = |key: &String| segment_names.get(key).unwrap_or(key).clone();
+        members.push((index, BTreeSet::from_iter(joined.iter().map(segment))));
     }
+    let distinct = BTreeSet::from_iter(members.iter().map(|(_, segments)| segments));
+    let is_separate = |one: &&BTreeSet<String>| distinct.iter().any(|other| one.is_disjoint(other));
+    if !distinct.iter().any(is_separate) {
+        return;
+    }
+    for (index, segments) in members {
+        let draft = &mut drafts[index];
+        let origin = draft.node.get("networks").unwrap_or(&draft.node).clone();
+        draft.set("segments", json!(segments), &origin);
+    }
+}
+
+/// The segment of each network that has a `name`. Keys with the same name are one network.
+fn segment_names(cx: &Context<'_>) -> BTreeMap<String, String> {
+    let mut first_keys = BTreeMap::new();
+    let mut segments = BTreeMap::new();
+    for (key, network) in cx.model.root.entries_of("networks").unwrap_or_default() {
+        if let Ok(Some(name)) = network.text_of("name") {
+            let first = *first_keys.entry(name).or_insert(key);
+            segments.insert(key.to_owned(), first.to_owned());
+        }
+    }
+    segments
+}
+
+/// For a step from `pre_start`, the index of its service, whose networks it joins.
+fn step_owner(step: &Draft, drafts: &[Draft], cx: &Context<'_>) -> Option<usize> {
+    let name = &step.facts.name;
+    if cx.model.root.get("services")?.get(name).is_some() {
+        return None;
+    }
+    let (owner, _) = name.rsplit_once("-pre-start-")?;
+    drafts.iter().position(|draft| draft.id == owner)
+}
+
+/// Whether `x-tepui` leaves the service on the cluster network.
+fn is_on_cluster_network(draft: &Draft) -> bool {
+    let chosen = draft.native("networks").and_then(|list| list.items().ok());
+    chosen.unwrap_or_default().iter().all(|network| {
+        let text = |key| network.text_of(key).ok().flatten().unwrap_or_default();
+        matches!(&*text("mode").to_ascii_lowercase(), "" | "container") && text("name").is_empty()
+    })
 }
 
 /// Adds the further names that a service gives to itself or to others.
@@ -144,7 +193,11 @@ fn networks(draft: &Draft, cx: &mut Context<'_>) -> Result<Vec<String>, Remark> 
                              service's name",
                     ));
                 }
-                _ => ignore(node, "the project has one network", cx),
+                _ => ignore(
+                    node,
+                    "a service has one interface for all of its networks",
+                    cx,
+                ),
             }
         }
         names.push(name.to_owned());

@@ -29,7 +29,7 @@ pub(crate) use container::DISK_KINDS;
 pub use field::{Field, Problems};
 pub use foreign::{Lenient, Shown, lenient, shown};
 pub use lifecycle::LIFECYCLE_LABEL;
-pub(crate) use naming::{ALIASES_LABEL, IDENTITY_LABEL};
+pub(crate) use naming::{ALIASES_LABEL, IDENTITY_LABEL, SEGMENTS_LABEL};
 pub(crate) use network::INTERNAL_LABEL;
 #[cfg(test)]
 pub(crate) use routing::apply as apply_routing;

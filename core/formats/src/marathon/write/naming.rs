@@ -1,7 +1,7 @@
-//! Writes `stableIdentity` and `aliases`. A setting that has its default is omitted.
+//! Writes `stableIdentity`, `aliases` and `segments`. A setting that has its default is omitted.
 
 use super::Object;
-use crate::marathon::read::{ALIASES_LABEL, IDENTITY_LABEL};
+use crate::marathon::read::{ALIASES_LABEL, IDENTITY_LABEL, SEGMENTS_LABEL};
 use alloc::vec::Vec;
 use tepui_services::Naming;
 
@@ -12,6 +12,9 @@ pub fn keys(json: &mut Object<'_>, naming: &Naming) {
     }
     if !naming.aliases.is_empty() {
         json.put("aliases", &naming.aliases);
+    }
+    if !naming.segments.is_empty() {
+        json.put("segments", &naming.segments.0);
     }
 }
 
@@ -24,6 +27,10 @@ pub fn labels(naming: &Naming) -> Vec<(&'static str, Vec<u8>)> {
     if !naming.aliases.is_empty() {
         let text = serde_json::to_vec(&naming.aliases).expect("a list of strings is valid JSON");
         labels.push((ALIASES_LABEL, text));
+    }
+    if !naming.segments.is_empty() {
+        let text = serde_json::to_vec(&naming.segments).expect("a list of strings is valid JSON");
+        labels.push((SEGMENTS_LABEL, text));
     }
     labels
 }

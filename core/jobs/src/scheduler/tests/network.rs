@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::scheduler::spec;
-use tepui_network::{JOIN_NAME, Join};
+use tepui_network::{JOIN_NAME, Join, Segments};
 use tepui_workload::{Container, ContainerKind, NamedNetwork, Network, TaskSpec};
 
 fn in_group(group: &str) -> Job {
@@ -18,6 +18,7 @@ fn in_group(group: &str) -> Job {
 fn joining(group: &str) -> Network {
     Network::joining(&Join {
         group: group.into(),
+        segments: Segments::default(),
         version: None,
     })
 }

@@ -1,9 +1,10 @@
-//! The rules for `stableIdentity` and `aliases`.
+//! The rules for `stableIdentity`, `aliases` and `segments`.
 
 use super::Rules;
 use crate::definition::naming::NAME_BYTES_MAX;
 use crate::definition::{UnreachableStrategy, UpgradeStrategy};
 use alloc::format;
+use tepui_network::Segments;
 
 /// Each change of such an app visits all of its instances.
 const INSTANCES_MAX: u32 = 1_000;
@@ -19,6 +20,7 @@ fn is_alias(name: &str) -> bool {
 impl Rules<'_> {
     pub(super) fn naming(&mut self) {
         self.aliases();
+        self.segments();
         if self.app.naming.has_identity {
             self.stable_identity();
         }
@@ -50,6 +52,25 @@ impl Rules<'_> {
                 continue;
             };
             self.require(false, "/aliases", &message);
+        }
+    }
+
+    fn segments(&mut self) {
+        let names = &self.app.naming.segments.0;
+        self.require(
+            names.is_empty() || self.app.network.is_cluster(),
+            "/segments",
+            "requires the cluster network: add `networks: [{mode: container}]`",
+        );
+        if !self.at_most(names.len(), Segments::COUNT_MAX, "/segments") {
+            return;
+        }
+        if !names.iter().all(|name| Segments::is_name(name)) {
+            let message = format!(
+                "has an invalid name: use 1 to {} letters, digits, hyphens, underscores and dots",
+                Segments::NAME_BYTES_MAX
+            );
+            self.require(false, "/segments", &message);
         }
     }
 

@@ -199,6 +199,7 @@ impl ClusterNetwork {
         AppNames {
             aliases: naming.aliases,
             has_identity: naming.has_identity,
+            segments: naming.segments,
             is_strict: self.has_strict_names,
         }
     }
@@ -254,6 +255,7 @@ impl ClusterNetwork {
                 app: Arc::from(task.app_id().as_str()),
                 is_ready: task.accepts_traffic(),
                 number: task.number,
+                segments: task.definition.app.naming.segments.clone(),
             };
             let claims = self.claims.entry(address).or_default();
             claims.insert((task.staged_at, task_id.clone()), entry);

@@ -13,8 +13,8 @@ use nix::unistd::User;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 use tepui_isolation::network::Children;
-use tepui_network::Tunnel;
 use tepui_network::host::{Difference, Element, Layout};
+use tepui_network::{Segments, Tunnel};
 
 /// Besides root, the processes of these users may connect to containers from the host. They run
 /// health checks and load balancers.
@@ -157,6 +157,13 @@ fn empty_table(layout: &Layout, users: &BTreeSet<u32>) -> String {
         script += &format!("define {name} = {value}\n");
     }
     script += include_str!("table.nft");
+    for index in 0..Segments::COUNT_MAX {
+        script += &format!(
+            "add rule {TABLE} shared_segments ct mark set {index} \
+             ct mark set ip saddr . ct mark map @segments \
+             ct mark . ip daddr @segments_allowed ct mark set 0 accept\n"
+        );
+    }
     if settings.tunnel == Tunnel::Vxlan {
         script += include_str!("vxlan.nft");
     }

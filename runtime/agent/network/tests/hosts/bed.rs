@@ -11,8 +11,8 @@ use tempfile::TempDir;
 use tepui_host_network::{HostNetwork, Options, Status};
 use tepui_isolation::network::OwnChildren;
 use tepui_network::{
-    AppEntry, AppNames, Change, Feed, HostEntry, InstanceEntry, Settings, Subnet, Tunnel, Version,
-    Zone,
+    AppEntry, AppNames, Change, Endpoint, Feed, HostEntry, InstanceEntry, Segments, Settings,
+    Subnet, Tunnel, Version, Zone,
 };
 
 pub const PLUGINS: &str = "/usr/lib/cni";
@@ -44,7 +44,7 @@ pub struct Host {
     pub address: Ipv4Addr,
     pub subnet: Subnet,
     applied: Option<Version>,
-    containers: BTreeMap<Ipv4Addr, Zone>,
+    containers: BTreeMap<Ipv4Addr, Endpoint>,
     directory: TempDir,
 }
 
@@ -231,10 +231,10 @@ impl Bed {
         let host = &mut self.hosts[host];
         let namespace = Namespace::new();
         let address = host.attach(&namespace, host_port);
-        let zone = Zone::of_group(group);
-        let added = host.call(|network| network.add_container(address, &zone));
+        let endpoint = Endpoint::from(Zone::of_group(group));
+        let added = host.call(|network| network.add_container(address, endpoint.clone()));
         added.unwrap();
-        host.containers.insert(address, zone);
+        host.containers.insert(address, endpoint);
         Container { namespace, address }
     }
 
@@ -252,6 +252,7 @@ impl Bed {
             app,
             is_ready,
             number: None,
+            segments: Segments::default(),
         });
         let change = Change::Instance(address.to_bits(), instance);
         self.feed.publish(change);

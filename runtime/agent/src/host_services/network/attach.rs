@@ -5,11 +5,12 @@ use rustix::process::geteuid;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
+use std::thread;
 use std::time::Duration;
-use tepui_host_network::{Problem, monotonic_now};
+use tepui_host_network::{Problem, monotonic_now, redirect_docker_resolver};
 use tepui_isolation::network::{Attached, Dns, Join as Request, Networks};
 use tepui_network::host::{Admission, Readiness};
-use tepui_network::{JOIN_NAME, Join, Settings, Zone};
+use tepui_network::{JOIN_NAME, Join, Settings};
 
 /// How often a waiting launch checks whether it was cancelled.
 const CANCEL_POLL: Duration = Duration::from_millis(100);
@@ -35,9 +36,9 @@ pub(super) fn recover_members(networks: &Networks) -> BTreeMap<String, Member> {
     for found in networks.members(JOIN_NAME) {
         // A container has no address if its agent died while attaching it. It was never started.
         if let Some(address) = first_ipv4(&found.addresses)
-            && let Some(Join { group, .. }) = parse(&found.request)
+            && let Some(join) = parse(&found.request)
         {
-            members.insert(found.container, Member { address, group });
+            members.insert(found.container, Member { address, join });
         }
     }
     members
@@ -64,17 +65,29 @@ impl ClusterNetwork {
         let failed = |reason: String| format!("cannot join the cluster network: {reason}");
         let join = parse(request).ok_or_else(|| {
             failed(format!(
-                "the network '{JOIN_NAME}' needs the label 'group' with a path such as /shop"
+                "the network '{JOIN_NAME}' needs the label 'group' with a path such as /shop. \
+                 The label 'segments' must be absent, or list names with commas between them"
             ))
         })?;
-        let configuration = self.begin_attaching(&join, is_cancelled).map_err(failed)?;
+        let (configuration, settings) =
+            self.begin_attaching(&join, is_cancelled).map_err(failed)?;
         let networks = &self.0.options.networks;
         let attached = networks.attach_with(container, request, &configuration);
         let mut state = self.0.state.lock();
         state.follower.end_attaching();
         let attached = attached.map_err(|error| failed(error.to_string()))?;
-        let admitted = self.admit(&mut state, container, &attached, join.group);
-        drop(state);
+        let children = &*self.0.options.children;
+        let redirect =
+            || redirect_docker_resolver(children, &attached.namespace, settings.name_server());
+        // Both steps wait for `nft`, in different namespaces.
+        let admitted = thread::scope(|scope| {
+            let redirecting = thread::Builder::new().spawn_scoped(scope, redirect);
+            let admitted = self.admit(&mut state, container, &attached, join);
+            drop(state);
+            let redirecting = redirecting.map_err(|error| error.to_string())?;
+            let redirected = redirecting.join().expect("the thread does not panic");
+            admitted.and(redirected.map_err(|problem| problem.to_string()))
+        });
         if let Err(reason) = admitted {
             self.leave(container);
             // Report the original error. If this cleanup fails too, the next agent retries it.
@@ -84,13 +97,13 @@ impl ClusterNetwork {
         Ok(attached)
     }
 
-    /// Waits until the host is on the network, and returns the CNI configuration. The caller must
-    /// call `end_attaching` afterwards.
+    /// Waits until the host is on the network, and returns the CNI configuration and the network's
+    /// settings. The caller must call `end_attaching` afterwards.
     fn begin_attaching(
         &self,
         join: &Join,
         is_cancelled: impl Fn() -> bool,
-    ) -> Result<String, String> {
+    ) -> Result<(String, Settings), String> {
         if !geteuid().is_root() {
             return Err(String::from(NEEDS_ROOT));
         }
@@ -110,7 +123,7 @@ impl ClusterNetwork {
             match state.follower.admit(monotonic_now(), deadline, join, host) {
                 Admission::Granted(settings) => {
                     let list = list.expect("a container is admitted only without a problem");
-                    return Ok(self.with_dns(&list, &settings));
+                    return Ok((self.with_dns(&list, &settings), settings));
                 }
                 Admission::Refused(reason) => return Err(reason),
                 Admission::Delayed(reason) if is_cancelled() => return Err(reason),
@@ -137,19 +150,19 @@ impl ClusterNetwork {
         state: &mut State,
         container: &str,
         attached: &Attached,
-        group: String,
+        join: Join,
     ) -> Result<(), String> {
         let interface = attached.interfaces.first();
         let address = interface.and_then(|interface| first_ipv4(&interface.addresses));
         let address = address.ok_or("the CNI plugins have assigned no IPv4 address")?;
-        let zone = Zone::of_group(&group);
-        state.name_server.set_group(address, Some(group.clone()));
+        let endpoint = join.endpoint();
+        state.name_server.set_container(address, Some(&join));
         self.0.keep_name_server(state);
-        let member = Member { address, group };
+        let member = Member { address, join };
         self.0.members.lock().insert(container.to_owned(), member);
         let kernel = state.kernel.as_ref();
         let kernel = kernel.expect("the network stays while a container is being attached");
-        let added = kernel.add_container(address, &zone);
+        let added = kernel.add_container(address, endpoint);
         added.map_err(|problem| problem.to_string())
     }
 
@@ -168,7 +181,7 @@ impl ClusterNetwork {
         if let Some(kernel) = &state.kernel {
             kernel.remove_container(member.address);
         }
-        state.name_server.set_group(member.address, None);
+        state.name_server.set_container(member.address, None);
     }
 }
 

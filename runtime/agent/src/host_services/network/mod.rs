@@ -2,7 +2,7 @@
 //! that are attached.
 //!
 //! Nothing is stored besides the network's subnet and the containers' CNI records, which have each
-//! address and group. A new agent process leaves the kernel and the name server as they are until
+//! address, group and segment. A new agent process leaves the kernel and the name server as they are until
 //! it has a current view, so a restart disturbs no connection.
 
 mod attach;
@@ -26,7 +26,7 @@ use tepui_host_network::HostNetwork;
 use tepui_http::BlockedAddresses;
 use tepui_isolation::network::{Children, Dns, Networks, host_dns};
 use tepui_network::host::{Follower, Maintenance, Membership, Observation, Report};
-use tepui_network::{Update, Zone};
+use tepui_network::{Join, Update};
 
 /// A file in the state directory that exists while the kernel may have this agent's setup.
 const CONFIGURED: &str = "configured";
@@ -74,7 +74,7 @@ struct Shared {
 #[derive(Clone, Debug)]
 struct Member {
     address: Ipv4Addr,
-    group: String,
+    join: Join,
 }
 
 #[derive(Debug)]
@@ -97,7 +97,7 @@ impl ClusterNetwork {
         let pid_file = options.run_dir.join(tepui_name_feed::ARGUMENT);
         let mut name_server = NameServer::new(options.companions.clone(), pid_file);
         for member in members.values() {
-            name_server.set_group(member.address, Some(member.group.clone()));
+            name_server.set_container(member.address, Some(&member.join));
         }
         membership::write(&Membership::Disabled, &options.companions.work_dir);
         let state = State {
@@ -199,7 +199,7 @@ impl Shared {
         }
         let mut containers = BTreeMap::new();
         for member in self.members.lock().values() {
-            containers.insert(member.address, Zone::of_group(&member.group));
+            containers.insert(member.address, member.join.endpoint());
         }
         let kernel_options = tepui_host_network::Options {
             state_dir: options.state_dir.clone(),

@@ -12,8 +12,8 @@ use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use tepui_host_network::DNS_PORT;
-use tepui_name_feed::{ARGUMENT, Changes, Start};
-use tepui_network::{Change, Update, View};
+use tepui_name_feed::{ARGUMENT, Changes, Client, Start};
+use tepui_network::{Change, Join, Update, View};
 
 const LOG: &str = "name-server.log";
 
@@ -32,8 +32,7 @@ pub(super) struct NameServer {
     pid_file: PathBuf,
     /// A view with only the apps and their instances.
     apps: View,
-    /// The group of each container.
-    groups: BTreeMap<Ipv4Addr, String>,
+    containers: BTreeMap<Ipv4Addr, Client>,
     running: Option<Running>,
     failure: Option<Failure>,
 }
@@ -78,7 +77,7 @@ impl NameServer {
             companions,
             pid_file,
             apps: View::default(),
-            groups: BTreeMap::new(),
+            containers: BTreeMap::new(),
             running: None,
             failure: None,
         }
@@ -112,14 +111,18 @@ impl NameServer {
         }
     }
 
-    /// Sets the group in which a container resolves names. `None` removes the container.
-    pub(super) fn set_group(&mut self, address: Ipv4Addr, group: Option<String>) {
-        match &group {
-            Some(group) => self.groups.insert(address, group.clone()),
-            None => self.groups.remove(&address),
+    /// Sets how a container resolves names. `None` removes the container.
+    pub(super) fn set_container(&mut self, address: Ipv4Addr, join: Option<&Join>) {
+        let client = join.map(|join| Client {
+            group: join.group.clone(),
+            segments: join.segments.clone(),
+        });
+        match &client {
+            Some(client) => self.containers.insert(address, client.clone()),
+            None => self.containers.remove(&address),
         };
         self.send(&Changes {
-            containers: BTreeMap::from([(address, group)]),
+            containers: BTreeMap::from([(address, client)]),
             ..Changes::default()
         });
     }
@@ -181,8 +184,8 @@ impl NameServer {
             address,
             resolvers,
         };
-        let groups = self.groups.iter();
-        let containers = groups.map(|(address, group)| (*address, Some(group.clone())));
+        let clients = self.containers.iter();
+        let containers = clients.map(|(address, client)| (*address, Some(client.clone())));
         running.send(&Start {
             address,
             resolvers: running.resolvers.clone(),

@@ -6,7 +6,7 @@ use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, RCODE, TYPE};
 use std::collections::BTreeSet;
 use std::io::Read;
 use std::thread::{self, JoinHandle};
-use tepui_network::{AppEntry, AppNames, Change};
+use tepui_network::{AppEntry, AppNames, Change, Segments};
 
 const SHOP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 const BLOG: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 3);
@@ -22,6 +22,13 @@ fn app(id: &str, last_byte: u8) -> Change {
     Change::App(id.into(), Some(entry))
 }
 
+fn client(group: &str) -> Client {
+    Client {
+        group: group.into(),
+        segments: Segments::default(),
+    }
+}
+
 /// The first message for a server on a free port, which stays reserved while the socket is open.
 fn first_message(directory: &Path) -> (Start, Socket) {
     loop {
@@ -33,7 +40,7 @@ fn first_message(directory: &Path) -> (Start, Socket) {
         let state = Changes {
             replaces_apps: true,
             apps: vec![app("/shop/db", 2), app("/blog/db", 3)],
-            containers: [(SHOP, Some("/shop".into())), (BLOG, Some("/blog".into()))].into(),
+            containers: [(SHOP, Some(client("/shop"))), (BLOG, Some(client("/blog")))].into(),
         };
         let start = Start {
             address,

@@ -14,7 +14,7 @@ use tepui_network::host::{
     Admission, Follower, Identity, Layout, Maintenance, Observation, Operation, Poller,
     PollerInput, PollerOutput, Readiness, Schedule, Setup, Time,
 };
-use tepui_network::{Join, Poll, Update, Version, View, Zone};
+use tepui_network::{Join, Poll, Update, Version, View};
 
 const OPERATION_TAKES_MAX: Duration = Duration::from_millis(30);
 const SLOW_OPERATION_TAKES_MAX: Duration = Duration::from_millis(300);
@@ -237,8 +237,8 @@ impl Host {
         let has_containers = !self.containers.is_empty();
         let new_setup = || {
             let containers = self.containers.iter();
-            let zones = containers.map(|(address, one)| (*address, one.zone.clone()));
-            Setup::new(time(cx), zones.collect())
+            let endpoints = containers.map(|(address, one)| (*address, one.endpoint.clone()));
+            Setup::new(time(cx), endpoints.collect())
         };
         agent.jobs.push_front(Job::Report);
         match (agent.follower).maintain(is_enabled, has_containers, self.kernel.is_marked) {
@@ -363,10 +363,10 @@ impl Host {
         if launch.is_cancelled {
             return;
         }
-        let zone = Zone::of_group(&launch.join.group);
-        setup.add_container(launch.address, zone.clone());
+        let endpoint = launch.join.endpoint();
+        setup.add_container(launch.address, endpoint.clone());
         self.containers
-            .insert(launch.address, Container { id, zone });
+            .insert(launch.address, Container { id, endpoint });
         agent.jobs.push_front(Job::Confirm(launch.address));
     }
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 use tepui_network::host::Element;
-use tepui_network::{Settings, Tunnel, View, Zone};
+use tepui_network::{Endpoint, Settings, Tunnel, View};
 
 /// The manual's time, plus a margin for slow operations.
 const AVOIDED_WITHIN: Duration = Duration::from_secs(6);
@@ -74,6 +74,9 @@ impl Host {
         let is_left_over = |element: &&Element| match element {
             Element::Zone { container, .. }
             | Element::Allowed { container, .. }
+            | Element::Segmented { container, .. }
+            | Element::Segment { container, .. }
+            | Element::SegmentAllowed { container, .. }
             | Element::Public(container)
             | Element::Hairpin(container) => !zones.contains_key(container),
             _ => true,
@@ -100,19 +103,19 @@ impl Host {
             && !(has_choice && backends.iter().any(is_lost))
     }
 
-    /// Tries a connection between each two containers. Returns the containers with their zones.
+    /// Tries a connection between each two containers. Returns the containers with their endpoints.
     fn compare_zones(
         &self,
         table: &Table,
         view: &View,
-    ) -> Result<BTreeMap<Ipv4Addr, Zone>, String> {
+    ) -> Result<BTreeMap<Ipv4Addr, Endpoint>, String> {
         let listed = view.instances();
-        let listed = listed.map(|(address, one)| (address, Zone::of_app(&one.app)));
-        let listed: BTreeMap<Ipv4Addr, Zone> = listed.collect();
+        let listed = listed.map(|(address, one)| (address, one.endpoint()));
+        let listed: BTreeMap<Ipv4Addr, Endpoint> = listed.collect();
         let mut zones = listed.clone();
         for (address, container) in &self.containers {
             if table.layout.own.contains(*address) {
-                zones.insert(*address, container.zone.clone());
+                zones.insert(*address, container.endpoint.clone());
             }
         }
         for (client, from) in &zones {
@@ -125,8 +128,10 @@ impl Host {
             for (server, to) in &zones {
                 // The view may still list the previous container with this address.
                 let is_listed = listed.get(server) == Some(to);
-                let is_allowed = from == to || (is_listed && view.admits(from, *server));
-                if table.admits(number, *server) != is_allowed {
+                let is_admitted =
+                    from.zone == to.zone || (is_listed && view.admits(&from.zone, *server));
+                let is_allowed = is_admitted && !from.is_separate_from(to);
+                if table.admits(*client, number, *server) != is_allowed {
                     return Err(format!("admits {client} to {server}: {}", !is_allowed));
                 }
             }

@@ -37,7 +37,23 @@ impl Table {
         })
     }
 
-    pub fn admits(&self, zone: usize, container: Ipv4Addr) -> bool {
+    pub fn admits(&self, client: Ipv4Addr, zone: usize, container: Ipv4Addr) -> bool {
+        let is_segmented = |container| {
+            self.elements
+                .contains(&Element::Segmented { zone, container })
+        };
+        if is_segmented(client) && is_segmented(container) {
+            return self.elements.iter().any(|element| match *element {
+                Element::Segment {
+                    container: source,
+                    segment,
+                    ..
+                } if source == client => self
+                    .elements
+                    .contains(&Element::SegmentAllowed { segment, container }),
+                _ => false,
+            });
+        }
         self.elements.contains(&Element::Public(container))
             || self
                 .elements

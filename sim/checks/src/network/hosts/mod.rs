@@ -23,7 +23,7 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 use tepui_core::rng::Rng;
 use tepui_network::host::{Size, TICK, Time};
-use tepui_network::{Join, Subnet, View, Zone};
+use tepui_network::{Endpoint, Join, Segments, Subnet, View};
 use tepui_sim::replicated::Process;
 use tepui_sim_workloads::network::join_of;
 
@@ -39,7 +39,7 @@ type Responsive = BTreeMap<Subnet, Size>;
 #[derive(Debug)]
 struct Container {
     id: ContainerId,
-    zone: Zone,
+    endpoint: Endpoint,
 }
 
 #[derive(Debug)]
@@ -245,6 +245,7 @@ impl Host {
         } else if let Some(subnet) = self.subnet() {
             let join = Join {
                 group: "/shop".into(),
+                segments: Segments::default(),
                 version: None,
             };
             // No instance gets this address.
