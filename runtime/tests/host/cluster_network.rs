@@ -124,7 +124,7 @@ fn deploy(mesh: &Mesh) -> (Instance, Instance) {
     ]);
     web["publish"] = json!([{ "domain": "shop.test", "port": PORT, "tls": "none" }]);
     let mut blog_db = server(mesh, "/blog/db", CLIENT_HOST, "blog");
-    let mapping = json!({ "containerPort": PORT, "hostPort": 0 });
+    let mapping = json!({ "containerPort": PORT, "hostPort": 0, "internal": false });
     blog_db["container"] = json!({ "type": "MESOS", "portMappings": [mapping] });
     mesh.deploy(&[
         web,

@@ -195,3 +195,35 @@ fn the_short_port_is_internal_in_a_new_cluster() {
         });
     }
 }
+
+#[test]
+fn a_long_mapping_is_internal_unless_it_is_fixed_or_opened() {
+    let name = "a_long_mapping_is_internal_unless_it_is_fixed_or_opened";
+    if is_root()
+        && mesh::is_supported()
+        && available(&["/usr/lib/cni/bridge", "busybox", "ufw"])
+        && apart(module_path!(), name, PRIVATE_FILES)
+    {
+        Mesh::run(1, |mesh| {
+            // The server starts only with the variables that Marathon would set.
+            let command = r#"[ "$HOST" ] && [ $PORT0 != 3000 ] && exec busybox httpd -f -p 3000"#;
+            let mut app = mesh.app("/web", 0, command);
+            app["networks"] = json!([{ "mode": "container/bridge" }]);
+            app["container"] = json!({ "type": "MESOS", "portMappings": [
+                { "containerPort": 3000, "hostPort": 0 },
+                { "containerPort": 3000, "hostPort": 0, "internal": false },
+                { "containerPort": 3000, "hostPort": 31_999 },
+            ] });
+            app["healthChecks"] =
+                json!([{ "protocol": "TCP", "intervalSeconds": 1, "delaySeconds": 0 }]);
+            mesh.deploy(&[app]);
+            let tasks = mesh.get("/v2/apps/web/tasks");
+            let port = |index: usize| tasks["tasks"][0]["ports"][index].as_u64().unwrap() as u16;
+            let ip = &mesh.cluster.hosts[0].ip;
+            let stranger = mesh.cluster.network.as_ref().unwrap().hub();
+            until_connects(stranger, ip, port(1));
+            until_connects(stranger, ip, port(2));
+            assert!(!connects(stranger, ip, port(0)));
+        });
+    }
+}

@@ -142,3 +142,26 @@ fn a_jobs_network_group_is_a_path_and_is_read_back() {
     let error = with_group("/Shop").unwrap_err().to_string();
     assert!(error.contains("such as /shop"), "{error}");
 }
+
+#[test]
+fn an_open_port_is_read_back_and_stored_only_if_it_differs_from_the_default() {
+    let mapped = |mapping: Value| {
+        let container = json!({ "type": "MESOS", "portMappings": [mapping] });
+        read(&json!({ "networks": [{ "mode": "container/bridge" }], "container": container }))
+    };
+    let open = mapped(json!({ "containerPort": 80, "internal": false })).unwrap();
+    assert!(open.ports[0].is_public);
+    for body in [shown(&open), write_app(&open)] {
+        assert_eq!(read(&body).unwrap().ports, open.ports);
+    }
+    assert_eq!(
+        mapped(json!({ "hostPort": 31_080, "internal": false })),
+        mapped(json!({ "hostPort": 31_080 }))
+    );
+    assert!(mapped(json!({ "hostPort": 31_080, "internal": "yes, please" })).is_err());
+
+    let endpoint = json!({ "name": "http", "hostPort": 0, "internal": false });
+    let pod = json!({ "containers": [{ "name": "a", "endpoints": [endpoint] }] });
+    let pod = read(&on_cluster_network(pod)).unwrap();
+    assert!(read(&write_app(&pod)).unwrap().ports[0].is_public);
+}

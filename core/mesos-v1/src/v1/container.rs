@@ -260,6 +260,9 @@ pub mod container_info {
                 required host_port: u32 = 1;
                 required container_port: u32 = 2;
                 optional protocol: String = 3;
+                // Tepui's addition: the port is internal if the built-in runtime runs the container
+                // in place of Docker Engine.
+                optional internal_without_engine: bool = 1001;
             }
         }
     }

@@ -35,6 +35,10 @@ pub struct Port {
     /// port through a load balancer, so the task's variables have the container's port.
     #[serde(default)]
     pub is_internal: bool,
+    /// Whether everyone may connect to the mapped host port although its number is not fixed
+    /// (`internal: false`).
+    #[serde(default)]
+    pub is_public: bool,
 }
 
 /// The transport protocols of a port.
@@ -86,6 +90,27 @@ impl Port {
         let mut taken = host_ports.iter().copied();
         let next = |port: &Port| port.host_port.and_then(|_| taken.next());
         ports.iter().map(next).collect()
+    }
+
+    /// The value of `internal` in the definition. `None` if the default applies.
+    #[must_use]
+    pub fn chosen_internal(&self) -> Option<bool> {
+        (self.is_internal || self.is_public).then_some(self.is_internal)
+    }
+
+    /// Whether only the cluster's hosts may connect to the mapped host port of a task that was
+    /// launched on `network`.
+    pub(crate) fn admits_only_hosts(&self, network: &Network) -> bool {
+        // The plugins of an operator's network may map ports in ways that the agent cannot filter.
+        let is_built_in = match network {
+            Network::Bridge => true,
+            Network::Named(all) => all.iter().all(|one| one.name == tepui_network::JOIN_NAME),
+            Network::Host | Network::None => false,
+        };
+        // Clients find an arbitrary port through a load balancer. Unlike `is_internal`, this
+        // leaves the task's variables as Marathon sets them.
+        let is_arbitrary = self.host_port == Some(0);
+        self.is_internal || (is_arbitrary && is_built_in && !self.is_public)
     }
 
     /// The index of the network into which the host port is mapped.

@@ -98,6 +98,7 @@ fn docker(container: &Container, network: &Network, ports: Vec<PortMapping>) -> 
         host_port: port.host_port,
         container_port: port.container_port,
         protocol: port.protocol,
+        internal_without_engine: port.internal,
     });
     let parameters = container
         .parameters
@@ -179,7 +180,7 @@ fn mappings(spec: &TaskSpec, host_ports: &[u16], network: usize) -> Vec<PortMapp
             host_port: Some(host.into()),
             container_port: Some(port.inside(Some(host)).into()),
             protocol: text(name),
-            internal: port.is_internal.then_some(true),
+            internal: port.admits_only_hosts(&spec.network).then_some(true),
         }));
     }
     out

@@ -21,6 +21,7 @@ fn every_field(kind: ContainerKind, network: Network, probe: Probe) -> TaskSpec 
         container_port,
         host_port,
         protocol,
+        is_public: true,
         ..Port::default()
     };
     let named = Port {

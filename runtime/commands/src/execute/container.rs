@@ -114,6 +114,7 @@ impl ContainerFlags {
             host_port: port.host_port,
             container_port: port.container_port,
             protocol: port.protocol.clone(),
+            internal_without_engine: None,
         });
         container.r#type = Some(Type::Docker);
         container.docker = Some(Box::new(DockerInfo {

@@ -299,19 +299,26 @@ pub fn network_names(port: &Field<'_>, network: &Network) -> Vec<String> {
     }
 }
 
-fn mapping(json: &Field<'_>) -> Port {
-    let mut shared = port(json);
-    let label = shared.labels.remove(INTERNAL_LABEL);
-    // Other values are ignored, as this key was in 0.3.0. So is the key itself in a cluster with
-    // those defaults, where the scheduler clears it.
-    let is_internal = json.value()["internal"].as_bool();
-    Port {
-        is_internal: is_internal.unwrap_or(label.is_some_and(|value| value == "true")),
+/// Reads `internal`, from its key or from its label. Call this after the rest of `port` was read.
+pub fn exposure(json: &Field<'_>, port: &mut Port) {
+    let label = port.labels.remove(INTERNAL_LABEL);
+    let given = json.at("internal").flag();
+    let is_internal = given.or(label.map(|value| value != "false"));
+    port.is_internal = is_internal == Some(true);
+    // A fixed port is open in any case, and storing a difference would restart the app.
+    port.is_public = is_internal == Some(false) && port.host_port == Some(0);
+}
+
+fn mapping(json: &Field<'_>, default_host_port: Option<u16>) -> Port {
+    let shared = port(json);
+    let mut mapping = Port {
         container_port: json.at("containerPort").port().unwrap_or(0),
-        host_port: json.at("hostPort").port(),
+        host_port: json.at("hostPort").port().or(default_host_port),
         service_port: json.at("servicePort").port().unwrap_or(0),
         ..shared
-    }
+    };
+    exposure(json, &mut mapping);
+    mapping
 }
 
 /// Reads the ports from an API response. The scheduler has already applied its defaults, so none
@@ -323,7 +330,7 @@ pub fn shown_ports(json: &Field<'_>) -> Vec<Port> {
         container.at("docker").at("portMappings"),
     ] {
         if !list.is_empty() {
-            return list.objects().map(|item| mapping(&item)).collect();
+            return list.objects().map(|item| mapping(&item, None)).collect();
         }
     }
     let mut ports = port_definitions(&json.at("portDefinitions"));
@@ -336,9 +343,8 @@ pub fn shown_ports(json: &Field<'_>) -> Vec<Port> {
 fn mappings(json: &Field<'_>, app: &App, current: Option<&App>) -> Option<Vec<Port>> {
     let with_defaults = |item: Field<'_>| {
         let default = (app.network == Network::Bridge).then_some(0);
-        let given = mapping(&item);
+        let given = mapping(&item, default);
         Port {
-            host_port: given.host_port.or(default),
             networks: network_names(&item, &app.network),
             ..given
         }

@@ -149,7 +149,7 @@ fn endpoint(json: &Field<'_>, network: &Network) -> Port {
         .iter()
         .filter(|name| name.eq_ignore_ascii_case("udp"))
         .count();
-    let port = Port {
+    let mut port = Port {
         container_port: json.at("containerPort").port().unwrap_or(0),
         host_port: json.at("hostPort").port(),
         service_port: json.at("servicePort").port().unwrap_or(0),
@@ -161,8 +161,9 @@ fn endpoint(json: &Field<'_>, network: &Network) -> Port {
         name: json.at("name").required().name(),
         labels: json.at("labels").texts_by_name(),
         networks: network::network_names(json, network),
-        is_internal: false,
+        ..Port::default()
     };
+    network::exposure(json, &mut port);
     if matches!(network, Network::Named(_)) && port.host_port.is_none() && port.container_port == 0
     {
         json.invalid("must have a containerPort or a hostPort");

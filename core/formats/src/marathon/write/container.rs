@@ -165,12 +165,15 @@ fn mapping(json: &mut Object<'_>, port: &Port, with_tepui: bool) {
         "networkNames",
         Some(&port.networks).filter(|names| !names.is_empty()),
     );
-    if port.is_internal && !with_tepui {
+    let is_internal = port.chosen_internal();
+    if !with_tepui && let Some(is_internal) = is_internal {
         let mut labelled = port.clone();
-        labelled.labels.insert(INTERNAL_LABEL.into(), "true".into());
+        labelled
+            .labels
+            .insert(INTERNAL_LABEL.into(), alloc::format!("{is_internal}"));
         shared(json, &labelled);
     } else {
-        json.put_some("internal", port.is_internal.then_some(true));
+        json.put_some("internal", is_internal);
         shared(json, port);
     }
 }

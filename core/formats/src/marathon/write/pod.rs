@@ -200,6 +200,7 @@ fn endpoint(json: &mut Object<'_>, port: &Port, assigned_ports: &[u16]) {
         Some(port.container_port).filter(|number| *number != 0),
     );
     json.put_some("hostPort", port.host_port);
+    json.put_some("internal", port.chosen_internal());
     // Marathon's pods have no service ports, so write one only if the request specified it.
     let is_named = !assigned_ports.contains(&port.service_port);
     json.put_some("servicePort", is_named.then_some(port.service_port));

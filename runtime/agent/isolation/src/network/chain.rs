@@ -207,7 +207,7 @@ impl Joined {
         }
         Err(format!(
             "the network '{}' cannot map ports: add the plugin 'portmap' with the capability \
-             'portMappings' to {}",
+             'portMappings' to {}, or set `internal: false` in the mapping",
             self.config.name,
             self.config.file.display()
         ))
@@ -229,7 +229,7 @@ impl Joined {
             if !self.config.plugins.iter().any(is_portmap) {
                 return Err(format!(
                     "the network '{}' cannot have internal ports: add the plugin 'portmap' with \
-                     the capability 'portMappings' to {}",
+                     the capability 'portMappings' to {}, or set `internal: false` in the mapping",
                     self.config.name,
                     self.config.file.display()
                 ));

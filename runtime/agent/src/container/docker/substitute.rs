@@ -48,7 +48,7 @@ pub(super) fn with_own_image(kind: &Kind) -> Result<Kind, String> {
         host_port: mapping.host_port,
         container_port: mapping.container_port,
         protocol: mapping.protocol.clone(),
-        internal: None,
+        internal: mapping.internal_without_engine,
     };
     let port_mappings = docker.port_mappings.iter().map(mapping).collect();
     let network_infos = match docker.network {
