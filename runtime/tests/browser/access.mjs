@@ -88,6 +88,9 @@ async function editor(page) {
   await page.locator("[data-problem]", { hasText: "cpu" }).waitFor();
   check(await page.inputValue("[name=mem]") === "64Mi", "the form does not follow the YAML");
   await inspect(page, "define/app");
+  await press(page, "Review…");
+  await page.locator("[data-problem]", { hasText: "Did you mean cpus?" }).waitFor();
+  await page.waitForLoadState("networkidle");
   await text.fill(`${typed}  wrong: [\n`);
   await page.locator("[data-problem]", { hasText: /YAML is invalid: line \d/ }).waitFor();
   await text.fill(typed);
@@ -97,6 +100,12 @@ async function editor(page) {
   await page.goto(at(follower, "/define/app?app=/shop/new"));
   check((await text.inputValue()).includes("\nmem: 64"), "the stored app is not shown as YAML");
   await inspect(page, "define/app stored");
+  await page.waitForLoadState("networkidle");
+  await page.getByText("Volumes and files").click();
+  await page.fill("[name=volumes]", "mydata:/data");
+  await page.locator("[data-problem]", { hasText: "For a persistent volume" }).waitFor();
+  await page.fill("[name=volumes]", "1GiB:/data");
+  await page.locator("[data-effects]", { hasText: "unreachableStrategy" }).waitFor();
 }
 
 /** @param {Page} page */

@@ -114,7 +114,10 @@ impl Expanded {
 /// The long entries for one short entry. `earlier` has the long entries before them.
 fn entries(item: &Value, kind: Kind, earlier: &[Value]) -> Result<Vec<Value>, Mistake> {
     if let Some(text) = item.as_str() {
-        return bind(text).map(|entry| vec![entry]);
+        return match sized(text) {
+            Some(keys) => entries(&keys, kind, earlier),
+            None => bind(text).map(|entry| vec![entry]),
+        };
     }
     if item.get("volume").is_some() {
         return named(item, kind).map(|entry| vec![entry]);
@@ -207,6 +210,13 @@ fn text(item: &Value, key: &str) -> Result<Option<String>, Mistake> {
         Some(text) => Ok(Some(text)),
         None => Err(Mistake::at(key, "must be a string")),
     }
+}
+
+/// Reads `1Gi:/data`. The size needs a unit.
+fn sized(text: &str) -> Option<Value> {
+    let (size, path) = text.split_once(':')?;
+    let is_size = size.ends_with(char::is_alphabetic) && Unit::WholeMib.read(&size.into()).is_ok();
+    (is_size && !path.contains(':')).then(|| json!({ "size": size, "path": path }))
 }
 
 /// Reads Docker's notation, `/srv/data:/data` or `/srv/data:/data:ro`.

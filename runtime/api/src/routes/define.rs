@@ -48,7 +48,7 @@ fn define(context: &Context<'_>, api: Api, name: &str) -> Result<Edited, Stop> {
         Api::Marathon => {
             let version = context.parameters.get("version");
             let definition = schedulers::definition_at(to, name, version)?;
-            Editor::of(subject, definition, syntax)
+            Editor::of_stored_app(subject, definition, syntax)
         }
         Api::Chronos => Editor::of(subject, schedulers::job(to, name)?.definition, syntax),
     };
@@ -76,18 +76,11 @@ fn define(context: &Context<'_>, api: Api, name: &str) -> Result<Edited, Stop> {
         Err(stop) => return Err(stop),
     };
     planned.preview.add_room(context)?;
-    let is_review = form.get("step") == "review";
-    // The editor shows unknown keys as prominently as an error. For scripts, `problem` still means
-    // that the definition is invalid.
-    if context.request.path.starts_with("/ui/") && !is_review {
-        view.problem = planned.warning.take().unwrap_or_default();
-    }
     let mut preview = planned.preview;
-    let warnings = planned.warning.into_iter().chain(planned.hints);
-    preview.effects.splice(0..0, warnings);
+    preview.effects.splice(0..0, planned.hints);
     view.effects.clone_from(&preview.effects);
     view.next_runs = planned.next_runs;
-    if is_review {
+    if form.get("step") == "review" {
         preview.page = change.page(to.scheduler(), planned.only_adds);
         view.review = Some((change, preview));
     }

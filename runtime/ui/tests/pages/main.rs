@@ -4,6 +4,7 @@ mod access;
 mod claims;
 mod crawl;
 mod data;
+mod editor;
 mod forms;
 mod holds;
 mod html;

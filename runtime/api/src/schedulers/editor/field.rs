@@ -23,7 +23,7 @@ pub enum Kind {
     Variables,
     /// A list of lists, as lines of `field:OPERATOR:value`.
     Constraints,
-    /// A list of volumes, one per line.
+    /// The entries of `container.volumes` and of `volumes`, one per line.
     Volumes,
 }
 
@@ -92,6 +92,7 @@ impl Field {
             }
             Kind::Names => each(value, &plain, ", "),
             Kind::Each(key) => each(value, &|item| plain(&item[key]), " "),
+            Kind::Map | Kind::Variables if value[0].is_string() => each(value, &plain, "\n"),
             Kind::Map => {
                 let pairs = value.as_object().into_iter().flatten();
                 let lines = pairs.map(|(key, value)| line(key, value));
@@ -106,7 +107,7 @@ impl Field {
                 "\n",
             ),
             Kind::Constraints => each(value, &|parts| each(parts, &plain, ":"), "\n"),
-            Kind::Volumes => each(value, &volumes::line, "\n"),
+            Kind::Volumes => volumes::read(definition),
         }
     }
 
@@ -121,6 +122,10 @@ impl Field {
                 names.filter(|name| !name.is_empty()).collect()
             }
             Kind::Each(key) => items(definition.pointer(self.pointer), key, text),
+            // The lines stay as they are, so that the reader reports the one without a value.
+            Kind::Map | Kind::Variables if lines.clone().any(|line| !line.contains('=')) => {
+                lines.collect()
+            }
             Kind::Map => lines.map(pair).collect(),
             Kind::Variables => {
                 let pairs = lines
@@ -135,8 +140,8 @@ impl Field {
                 .map(|one| Value::from_iter(one.splitn(3, ':')))
                 .collect(),
             Kind::Volumes => {
-                let before = definition.pointer(self.pointer);
-                lines.map(|line| volumes::volume(line, before)).collect()
+                volumes::write(definition, text);
+                return drop_bare_container(definition);
             }
         };
         let path: Vec<&str> = self.pointer.split('/').skip(1).collect();
@@ -157,15 +162,18 @@ impl Field {
             ("image", false) if definition["container"]["type"].is_null() => {
                 set(definition, &["container", "type"], json!("DOCKER"));
             }
-            ("volumes", false) if definition["container"]["type"].is_null() => {
-                set(definition, &["container", "type"], json!("MESOS"));
-            }
             _ => {}
         }
-        let is_bare = |kind| definition["container"] == json!({ "type": kind });
-        if removes && ["DOCKER", "MESOS"].into_iter().any(is_bare) {
-            set(definition, &["container"], Value::Null);
+        if removes {
+            drop_bare_container(definition);
         }
+    }
+}
+
+fn drop_bare_container(definition: &mut Value) {
+    let is_bare = |kind| definition["container"] == json!({ "type": kind });
+    if ["DOCKER", "MESOS"].into_iter().any(is_bare) {
+        set(definition, &["container"], Value::Null);
     }
 }
 
@@ -224,7 +232,7 @@ fn items(before: Option<&Value>, key: &str, text: &str) -> Value {
 /// Sets the JSON value at `path`, creating missing parent objects and lists. If `value` is empty,
 /// the entry is removed instead, along with any object or list that this leaves empty. The path
 /// segment `0` is the first item of a list.
-fn set(place: &mut Value, path: &[&str], value: Value) {
+pub(super) fn set(place: &mut Value, path: &[&str], value: Value) {
     let Some((&step, rest)) = path.split_first() else {
         *place = value;
         return;

@@ -146,8 +146,8 @@ const APP: &[Field] = &[
     field(
         [
             "volumes",
-            "Volumes",
-            "e.g. /srv/www:/www:RO, or persistent: 100MiB:data",
+            "Volumes: SIZE:PATH to persist, or HOST_PATH:PATH[:ro]",
+            "e.g. 1GiB:/data",
         ],
         "/container/volumes",
         Volumes,
@@ -160,12 +160,20 @@ const APP: &[Field] = &[
         Constraints,
     ),
     field(
-        ["least", "Minimum ready share during updates", "1"],
+        [
+            "least",
+            "Minimum ready share during updates",
+            "1; 0.5 with a volume",
+        ],
         "/upgradeStrategy/minimumHealthCapacity",
         Number,
     ),
     field(
-        ["over", "Maximum extra share during updates", "1"],
+        [
+            "over",
+            "Maximum extra share during updates",
+            "1; 0 with a volume",
+        ],
         "/upgradeStrategy/maximumOverCapacity",
         Number,
     ),

@@ -19,6 +19,16 @@ use crate::text::symbol;
 use serde::Serialize;
 use serde_json::{Value, json};
 
+/// The settings of apps and pods whose defaults depend on others, such as `volumes`.
+const DEPENDENT_SETTINGS: [&[&str]; 6] = [
+    &["upgradeStrategy", "minimumHealthCapacity"],
+    &["upgradeStrategy", "maximumOverCapacity"],
+    &["unreachableStrategy"],
+    &["scheduling", "upgrade", "minimumHealthCapacity"],
+    &["scheduling", "upgrade", "maximumOverCapacity"],
+    &["scheduling", "unreachableStrategy"],
+];
+
 /// A form field of the editor, with the value that is displayed in it.
 #[derive(Clone, Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -129,6 +139,21 @@ impl Editor {
             Api::Marathon => json!({ "instances": 1, "cpus": 0.1, "mem": 128 }),
             Api::Chronos => json!({ "cpus": 0.1, "mem": 128 }),
         };
+        Editor::of(subject, definition, syntax)
+    }
+
+    /// Creates an editor for an app or a pod as its scheduler returns it, with all defaults. Those
+    /// that an edit can change are left out, or they would contradict the edit.
+    pub fn of_stored_app(subject: Subject, mut definition: Value, syntax: Syntax) -> Editor {
+        if let Ok(stored) = tepui_formats::apps(&definition) {
+            for path in DEPENDENT_SETTINGS {
+                let mut without = definition.clone();
+                field::set(&mut without, path, Value::Null);
+                if tepui_formats::apps(&without).is_ok_and(|read| read == stored) {
+                    definition = without;
+                }
+            }
+        }
         Editor::of(subject, definition, syntax)
     }
 

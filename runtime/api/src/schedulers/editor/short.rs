@@ -25,7 +25,7 @@ pub(super) fn expanded(api: Api, definition: &Value) -> Value {
         Api::Chronos => short::Kind::Job,
     };
     let long = short::expand(kind, definition);
-    if long.errors().next().is_some() {
+    if long.errors().next().is_some() || !long.ignored.is_empty() {
         return definition.clone();
     }
     long.definition
@@ -36,6 +36,7 @@ fn is_direct(field: &Field, definition: &Value, long: &Value) -> bool {
     let key = field.top_key();
     let own = &definition[key];
     match field.kind {
+        Kind::Volumes => true,
         _ if *own == long[key] => true,
         Kind::Text | Kind::Number if field.pointer[1..] == *key => !own.is_null(),
         Kind::Map => own.is_object(),
