@@ -231,9 +231,8 @@ impl Type {
         if let Some(listed) = kind.keys.iter().find(|listed| listed.name == key) {
             return Some(listed.value_type);
         }
-        // Accept keys that start with `x-`, because YAML files use them to define anchors.
-        let is_extension = key.starts_with("x-") && DEFINITION_KINDS.contains(&self.0);
-        if is_extension || read_only_keys(self.0).contains(&key) {
+        // Keys that start with `x-` hold YAML anchors, or the settings of other programs.
+        if key.starts_with("x-") || read_only_keys(self.0).contains(&key) {
             return Some(Type::ANY);
         }
         None
@@ -296,6 +295,7 @@ fn read_only_keys(kind: &str) -> &'static [&'static str] {
     match kind {
         "app" => &REDUNDANT_APP_KEYS,
         "job" => &JOB_STATUS_KEYS,
+        "autoscale" => &["currentInstances"],
         _ => &[],
     }
 }
@@ -343,10 +343,10 @@ pub fn definition_schema(kind: Option<&str>) -> Value {
         }
         let mut schema = json!({
             "type": ["object", "null"], "properties": keys, "additionalProperties": false,
+            "patternProperties": { "^x-": {} },
         });
         if DEFINITION_KINDS.contains(name) {
             schema["description"] = json!(kind.description);
-            schema["patternProperties"] = json!({ "^x-": {} });
             schema["required"] = json!([if *name == "job" { "name" } else { "id" }]);
         }
         (*name, schema)

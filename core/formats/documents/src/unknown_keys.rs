@@ -11,9 +11,6 @@ const NAMED: usize = 10;
 /// The maximum number of bytes of a key that are shown and compared.
 const KEY_BYTES_MAX: usize = 40;
 
-/// The settings whose own keys the scheduler checks.
-const STRICT: [&str; 3] = ["publish", "timeouts", "backup"];
-
 /// What other systems call a setting, in lower case and without separators, with Tepui's key.
 const SYNONYMS: [(&str, &str); 29] = [
     ("replicas", "instances"),
@@ -58,16 +55,6 @@ pub struct UnknownKey {
     pub suggestion: Option<&'static str>,
 }
 
-impl UnknownKey {
-    /// Whether the scheduler ignores the key. Inside `publish`, `timeouts` and `backup`, the
-    /// scheduler refuses it, or warns of the whole setting.
-    #[must_use]
-    pub fn is_silently_ignored(&self) -> bool {
-        let mut parents = self.path.split('/').rev().skip(1);
-        !parents.any(|part| STRICT.contains(&part.split('(').next().unwrap_or(part)))
-    }
-}
-
 /// Returns the first ten unknown keys of a definition.
 #[must_use]
 pub fn find_unknown_keys(kind: Kind, definition: &Value) -> Vec<UnknownKey> {
@@ -79,8 +66,7 @@ pub fn find_unknown_keys(kind: Kind, definition: &Value) -> Vec<UnknownKey> {
 /// Returns a warning that names the unknown keys of a definition, if it has any.
 #[must_use]
 pub fn unknown_keys(kind: Kind, definition: &Value) -> Option<String> {
-    let mut unknown = find_unknown_keys(kind, definition);
-    unknown.retain(UnknownKey::is_silently_ignored);
+    let unknown = find_unknown_keys(kind, definition);
     if unknown.is_empty() {
         return None;
     }
@@ -157,7 +143,8 @@ mod tests {
             "id": "a", "x-shared": { "any": 1 },
             "env": { "ANY": "1" }, "labels": { "any": "1" }, "tasks": [{ "any": 1 }],
             "container": { "docker": { "image": "i", "volumes": [] } },
-            "healthChecks": [{ "path": "/" }, { "url": "/" }], "unreachableStrategy": "disabled",
+            "healthChecks": [{ "path": "/", "x-note": 1 }, { "url": "/" }],
+            "unreachableStrategy": "disabled",
         });
         let definition = json!({ "id": "g", "groups": [{ "id": "h", "apps": [app] }] });
         assert_eq!(
@@ -168,14 +155,6 @@ mod tests {
         let definition = json!({ "name": "j", "fetch": [{ "uri": "/a", "destPath": "b" }] });
         let text = unknown_keys(Kind::Job, &definition).unwrap();
         assert!(text.contains(" fetch[0].destPath: a job"), "{text}");
-    }
-
-    #[test]
-    fn a_key_that_the_scheduler_refuses_gets_no_warning() {
-        let app = json!({ "id": "a", "publish": [{ "domain": "a", "www": true }] });
-        assert_eq!(unknown_keys(Kind::App, &app), None);
-        let job = json!({ "name": "j", "publish": ["a"] });
-        assert!(unknown_keys(Kind::Job, &job).is_some());
     }
 
     #[test]

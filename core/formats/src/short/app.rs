@@ -37,6 +37,7 @@ impl Expanded {
         self.volume_sizes("/container/volumes");
         self.command_line();
         self.env();
+        self.drop_bare_policies();
         let docker = &self.definition["container"]["docker"];
         if !self.has_usable_container() || !(docker.is_object() || docker.is_null()) {
             return;
@@ -216,6 +217,7 @@ impl Expanded {
     }
 
     pub(super) fn pod(&mut self) {
+        self.drop_bare_policies();
         self.resources("/executorResources");
         self.volume_sizes("/volumes");
         for index in 0..self.count("/containers") {

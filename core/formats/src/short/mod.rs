@@ -175,6 +175,18 @@ impl Expanded {
         }
     }
 
+    /// Drops `rollout` and `autoscale` if they have no keys, as in `autoscale: true`.
+    fn drop_bare_policies(&mut self) {
+        for (key, example) in [
+            ("rollout", "{deadlineSeconds: 300}"),
+            ("autoscale", "{maxInstances: 4, cpu: 0.7}"),
+        ] {
+            if !self.definition[key].is_object() && self.take(key).is_some() {
+                self.ignore(key, format!("write it as in `{key}: {example}`"));
+            }
+        }
+    }
+
     /// Writes the value of the short `key` at the path `long`, unless that has a value already.
     /// Returns whether it did.
     fn put(&mut self, key: &str, long: &str, value: Value) -> bool {

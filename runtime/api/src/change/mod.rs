@@ -7,6 +7,7 @@ pub mod data;
 pub(crate) mod differences;
 mod fit;
 mod groups;
+mod ignored;
 mod jobs;
 mod plan;
 mod queue;
@@ -30,7 +31,7 @@ use crate::schedulers::named_volumes;
 use crate::schedulers::{Api, Connection, Scheduler, Stop, absolute};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use tepui_documents::{Kind, unknown_keys};
+use tepui_documents::Kind;
 use tepui_formats::short::{self, Expanded};
 
 /// The maximum number of apps or keys listed individually.
@@ -249,9 +250,6 @@ pub struct Planned {
     /// For a job, its first few scheduled times.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub next_runs: Vec<String>,
-    /// A warning about the keys of a definition that the scheduler will ignore.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub warning: Option<String>,
     /// The scheduler's warnings about settings that are valid, but probably unintended.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hints: Vec<String>,
@@ -295,18 +293,6 @@ pub struct Done {
 }
 
 impl Change {
-    /// Returns a warning about the keys in the change's definition that the scheduler will ignore.
-    #[must_use]
-    pub fn ignored_keys(&self) -> Option<String> {
-        match self {
-            Change::PutApp { definition } => unknown_keys(Kind::App, definition),
-            Change::PutPod { definition } => unknown_keys(Kind::Pod, definition),
-            Change::PutGroup { definition } => unknown_keys(Kind::Group, definition),
-            Change::PutJob { definition } => unknown_keys(Kind::Job, definition),
-            _ => None,
-        }
-    }
-
     /// Replaces the change's definition by its long form, and returns the outcome of that
     /// expansion. `None` if the change has no definition.
     pub fn expand(&mut self) -> Option<Expanded> {
@@ -510,6 +496,14 @@ impl Change {
             };
             return Err(Refusal::Invalid(format!("The {key} is missing.")).into());
         }
+        let ignored = self.ignored_keys();
+        if !ignored.is_empty() {
+            let sentences = ignored
+                .iter()
+                .take(NAMED)
+                .map(|one| start(&one.message, 500));
+            return Err(Refusal::Invalid(Vec::from_iter(sentences).join(" ")).into());
+        }
         // Previews compare the definition with the scheduler's, which has only long forms.
         let mut long = self.clone();
         let expanded = long.expand();
@@ -517,7 +511,7 @@ impl Change {
             let text = format!("{}.", start(&short::describe(error), 1000));
             return Err(Refusal::Invalid(text).into());
         }
-        let mut plan = match self {
+        match self {
             Change::Promote { .. } | Change::Pause { .. } | Change::Resume { .. } => {
                 rollout::plan(self, to)
             }
@@ -540,12 +534,6 @@ impl Change {
                 apps::plan(&long, to, may_force).map_err(|stop| blame_id(self.name(), stop))
             }
             _ => jobs::plan(&long, to),
-        }?;
-        for warning in expanded.iter().flat_map(Expanded::warnings).take(NAMED) {
-            let hint = format!("{}: {warning}.", self.name());
-            plan.planned.hints.push(start(&hint, 1000).to_string());
         }
-        plan.planned.warning = self.ignored_keys();
-        Ok(plan)
     }
 }

@@ -64,18 +64,11 @@ fn run_reads_a_file_from_windows_and_prints_the_hints() {
     let _schedulers = [site.service(&[]), site.cron(&[])];
     find_schedulers(&site);
     let app = |id| json!({ "id": id, "cmd": "x", "ports": [80], "dependencies": ["/bd"] });
-    let group = json!({ "id": "g", "apps": [app("a"), app("b")], "dependences": [] });
+    let group = json!({ "id": "g", "apps": [app("a"), app("b")] });
     let container = json!({ "image": "i", "parameters": [{ "key": "pid", "value": "host" }] });
     let job = json!({ "name": "j", "schedule": "0 0 1 1 *", "container": container });
     for (definition, hints) in [
-        (
-            group,
-            &[
-                "dependency /bd",
-                "service port 80",
-                "Did you mean dependencies?",
-            ][..],
-        ),
+        (group, &["dependency /bd", "service port 80"][..]),
         (job, &["'pid=host' is not allowed"]),
     ] {
         let text = format!("\u{feff}{definition}");
@@ -124,7 +117,7 @@ fn settings_that_the_previous_release_drops_are_refused_during_the_upgrade() {
 }
 
 #[test]
-fn run_names_the_line_of_a_mistake_and_strict_refuses_an_unknown_key() {
+fn run_names_the_line_of_a_mistake_and_deploys_nothing() {
     let site = Cluster::start(1, 0);
     let _schedulers = [site.service(&[]), site.cron(&[])];
     find_schedulers(&site);
@@ -134,12 +127,29 @@ fn run_names_the_line_of_a_mistake_and_strict_refuses_an_unknown_key() {
         let words = ["run", path.to_str().unwrap(), "--yes", "--no-wait"];
         run(&site, &[&words, flags].concat())
     };
-    let app = "\u{feff}id: /web\nimage: nginx:1.27\nmem: 0.5 GiB\ninstances: \"0\"\nreplicas: 3\n";
-    let warning = "web.yaml:5: replicas is ignored: an app has no such setting. Did you mean \
-                   instances?";
-    let (code, _, errors) = run_file(app, &["--strict"]);
-    assert!(code == 1 && errors.contains(warning), "{errors}");
+    let app = "\u{feff}id: /web\nimage: nginx:1.27\nmem: 0.5 GiB\ninstances: \"0\"\nx-team: shop\n";
     for (more, wanted) in [
+        (
+            "replicas: 3\n",
+            "web.yaml:6: replicas is unknown: an app has no such setting. Did you mean instances?",
+        ),
+        (
+            "backup: {evry: daily}\n",
+            "web.yaml:6: backup.evry is unknown",
+        ),
+        ("health: yes\n", "web.yaml:6: health would have no effect"),
+        (
+            "autoscale: true\n",
+            "web.yaml:6: autoscale would have no effect",
+        ),
+        (
+            "---\nname: j\ncmd: x\nschedul: '@daily'\n",
+            "web.yaml:9: schedul is unknown",
+        ),
+        (
+            "---\nid: g\napps: [{id: a, cmd: x, volume: '1Gi:/data'}]\n",
+            "web.yaml:8: apps[0].volume is unknown",
+        ),
         ("cpus: 0,5\n", "web.yaml:6: cpus: \"0,5\" has a comma"),
         ("labels: [a]\n", "web.yaml:6: labels: must have keys"),
         (
@@ -160,20 +170,40 @@ fn run_names_the_line_of_a_mistake_and_strict_refuses_an_unknown_key() {
     }
     assert!(!says(&site, &["apps"]).contains("/web"));
 
-    let (code, _, errors) = run_file(app, &[]);
-    assert!(code == 0 && errors.contains(warning), "{errors}");
-    assert!(
-        errors
-            .lines()
-            .last()
-            .unwrap()
-            .contains("were ignored: replicas"),
-        "{errors}"
-    );
+    let (code, _, errors) = run_file(app, &["--strict"]);
+    assert_eq!(code, 0, "{errors}");
     let (_, output, _) = run_file(app, &["--dry-run"]);
     assert!(!output.contains("Changes"), "{output}");
     let (_, output, _) = run_file(&app.replace("1.27", "1.28"), &["--dry-run"]);
     assert!(output.contains("nginx:1.28"), "{output}");
+}
+
+#[test]
+fn only_the_apis_of_marathon_and_chronos_accept_a_misspelt_key() {
+    let site = Cluster::start(1, 0);
+    let [service, cron] = [site.service(&[]), site.cron(&[])];
+    find_schedulers(&site);
+    let app = json!({ "id": "/a", "cmd": "x", "instances": 0, "backups": "daily" });
+    let container = json!({ "name": "c", "resources": { "cpus": 1, "mem": 32, "memory": 1 } });
+    let pod = json!({ "id": "/p", "containers": [container] });
+    let group = json!({ "id": "/g", "apps": [], "volume": { "data": {} } });
+    let job = json!({ "name": "j", "command": "x", "manual": true, "retrys": 0 });
+    let twice = json!({ "name": "w", "command": "x", "cmd": "y" });
+    for (verb, definition, key) in [
+        ("put-app", &app, "backups"),
+        ("put-pod", &pod, "memory"),
+        ("put-group", &group, "volume"),
+        ("put-job", &job, "retrys"),
+        ("submit", &job, "retrys"),
+        ("submit", &twice, "cmd"),
+    ] {
+        let change = json!({ "do": verb, "definition": definition });
+        let answer = site.masters[0].api.post("/tepui/v1/change", &change);
+        let text = answer.expect(400).text();
+        assert!(text.contains(key), "{text}");
+    }
+    service.api.post("/v2/apps", &app).expect(201);
+    assert!(cron.api.post("/scheduler/jobs", &json!([job])).status < 300);
 }
 
 #[test]

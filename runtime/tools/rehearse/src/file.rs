@@ -1,6 +1,8 @@
 //! Reads the definitions from the file that the user passes to `tepui rehearse`.
 
 use serde_json::{Value, json};
+use tepui_process::cli::Failure;
+use tepui_render::plain;
 use tepui_services::{App, AppChange, Change, GroupUpdate, GroupVolume};
 
 /// Returns the definitions in the user's file, which contains either one definition or a list of
@@ -10,9 +12,14 @@ pub fn definitions(file: &Value) -> &[Value] {
         .map_or(std::slice::from_ref(file), Vec::as_slice)
 }
 
-/// A warning about unknown keys in the file. They are probably misspelt, and have no effect.
-pub fn ignored_keys(definition: &Value) -> Option<String> {
-    tepui_documents::unknown_keys(tepui_documents::Kind::of(definition), definition)
+/// Fails if `tepui run` would refuse the file for an unknown or an ignored key.
+pub fn check_keys(file: &Value) -> Result<(), Failure> {
+    let changes = definitions(file).iter().cloned();
+    let mut changes = changes.filter_map(tepui_api::change::Change::of_definition);
+    match changes.find_map(|change| change.ignored_keys().into_iter().next()) {
+        Some(problem) => Err(Failure::usage(plain(&problem.message))),
+        None => Ok(()),
+    }
 }
 
 /// The scenario form of a change that defines apps or a group. `None` for any other change.

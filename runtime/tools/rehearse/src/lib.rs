@@ -121,6 +121,7 @@ pub fn rehearse(
         .as_deref()
         .map(|path| copy::read_definitions(path, FILE_BYTES_MAX));
     let (file, notes) = file.transpose()?.unzip();
+    file.iter().try_for_each(file::check_keys)?;
     let (mut cluster, programs) = read_cluster(flags, file.as_ref())?;
     cluster.notes.extend(notes.into_iter().flatten());
     write(flags.save.as_deref(), &|| {
@@ -148,8 +149,6 @@ pub fn rehearse(
             "The file replaces all instances: a snapshot has no commands to compare it with.";
         cluster.notes.push(text.into());
     }
-    let definitions = file.iter().flat_map(file::definitions);
-    (cluster.notes).extend(definitions.filter_map(file::ignored_keys));
     let interrupted = Arc::new(AtomicBool::new(false));
     watch(Arc::clone(&interrupted));
     let cores = || std::thread::available_parallelism().map_or(1, usize::from);

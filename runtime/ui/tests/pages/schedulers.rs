@@ -206,10 +206,11 @@ fn the_overview_and_the_search_do_without_schedulers() {
 }
 
 #[test]
-fn the_editor_begins_with_the_id_and_names_misspelled_keys() {
-    let form = format!("definition={}", encoded(r#"{"id":"new","cpu":2,"mem":1}"#));
+fn the_editor_begins_with_the_id_and_refuses_misspelled_keys() {
+    let definition = encoded(r#"{"id":"new","cpu":2,"mem":1}"#);
+    let form = format!("definition={definition}&step=review");
     let page = text(&send(TestRequest::post("/ui/define/app", &form)).0);
-    assert!(page.contains("Check the spelling of cpu: an app has no such setting."));
+    assert!(page.contains("cpu is unknown: an app has no such setting."));
     assert!(page.contains("{\n  &quot;id&quot;: &quot;new&quot;,\n  &quot;mem"));
 }
 

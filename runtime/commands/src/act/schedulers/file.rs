@@ -4,14 +4,14 @@ use super::send;
 use crate::failure::{Failure, code};
 use crate::session::Session;
 use crate::things::schedulers::Scheduler;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::io::Read;
 use std::path::Path;
 use tepui_api::change::{Change, Planned};
 use tepui_compose::Scope;
 use tepui_core::time::Wall;
-use tepui_documents::{Kind, Lines, find_unknown_keys};
-use tepui_formats::short::{Expanded, describe, key_name};
+use tepui_documents::Lines;
+use tepui_formats::short::{Expanded, describe};
 use tepui_services::Problem;
 
 /// The maximum size of a file. Masters reject larger requests.
@@ -25,7 +25,7 @@ pub(super) struct File {
     name: String,
     text: String,
     definitions: Vec<Definition>,
-    /// The keys that have no effect.
+    /// The keys that would have no effect.
     ignored: Vec<Remark>,
 }
 
@@ -36,6 +36,7 @@ struct Definition {
 }
 
 /// A mistake or a warning about one place in the file.
+#[derive(Clone)]
 struct Remark {
     /// The index of the definition in the file.
     definition: usize,
@@ -93,6 +94,13 @@ impl File {
         let mut ignored = Vec::new();
         for (index, value) in written.iter().enumerate() {
             let change = Change::of_definition(value.clone());
+            for Problem { path, message } in change.iter().flat_map(Change::ignored_keys) {
+                ignored.push(Remark {
+                    definition: index,
+                    path,
+                    text: message,
+                });
+            }
             let expanded = change.and_then(|mut change| Some((change.expand()?, change)));
             let Some((expanded, change)) = expanded else {
                 let is_manifest = value["apiVersion"].is_string() && value["kind"].is_string();
@@ -104,7 +112,6 @@ impl File {
                     _ => format!("definition {}: {rule}", index + 1),
                 }));
             };
-            ignored.extend(ignored_keys(index, value, &expanded));
             definitions.push(Definition { change, expanded });
         }
         if definitions.is_empty() {
@@ -123,20 +130,12 @@ impl File {
         self.definitions.iter().map(|one| one.change.clone())
     }
 
-    /// Warns about each ignored key and unlikely value, and fails if the file has a mistake. With
-    /// `is_strict`, an ignored key is a mistake.
+    /// Warns about each unlikely value, and fails if the file has a mistake.
     pub(super) fn check(
         &self,
         session: &mut Session<'_, '_>,
         of: &Scheduler,
-        is_strict: bool,
     ) -> Result<(), Failure> {
-        if is_strict && !self.ignored.is_empty() {
-            return Err(self.refusal(session, &self.ignored, " (--strict)"));
-        }
-        for line in self.located(session, &self.ignored) {
-            session.hint(format_args!("WARNING: {line}"));
-        }
         let mut unlikely = Vec::new();
         for (index, one) in self.definitions.iter().enumerate() {
             let own = one.expanded.unlikely.iter();
@@ -145,7 +144,7 @@ impl File {
         for line in self.located(session, &unlikely) {
             session.hint(format_args!("WARNING: {line}"));
         }
-        let mut mistakes = Vec::new();
+        let mut mistakes = self.ignored.clone();
         for (index, one) in self.definitions.iter().enumerate() {
             if mistakes.len() >= SHOWN_MAX {
                 break;
@@ -156,32 +155,9 @@ impl File {
         if mistakes.is_empty() {
             return Ok(());
         }
-        Err(self.refusal(session, &mistakes, ""))
-    }
-
-    /// Mentions the ignored keys again, because a deployment's progress has pushed the warnings out
-    /// of sight.
-    pub(super) fn remind(&self, session: &mut Session<'_, '_>) {
-        let keys = self
-            .ignored
-            .iter()
-            .take(SHOWN_MAX)
-            .map(|one| key_name(&one.path));
-        let keys = session.shown(&Vec::from_iter(keys).join(", "));
-        if !keys.is_empty() {
-            let name = session.shown(&self.name);
-            session.hint(format_args!(
-                "WARNING: these keys of {name} were ignored: {keys}. --strict refuses such a file."
-            ));
-        }
-    }
-
-    fn refusal(&self, session: &Session<'_, '_>, remarks: &[Remark], note: &str) -> Failure {
-        let lines = self.located(session, remarks).join("\n");
-        Failure::new(
-            code::FAILED,
-            format!("{lines}\nNothing was deployed{note}."),
-        )
+        let lines = self.located(session, &mistakes).join("\n");
+        let text = format!("{lines}\nNothing was deployed.");
+        Err(Failure::new(code::FAILED, text))
     }
 
     /// Formats remarks as compilers do, in the order of the file: `web.yaml:3: text`.
@@ -238,61 +214,4 @@ pub(super) fn read_bytes(path: &Path) -> Result<Vec<u8>, String> {
         return Err("it is 1 MiB or larger; post it to the scheduler's API instead".into());
     }
     Ok(bytes)
-}
-
-/// The unknown keys of the definition with this index, and its short keys without an effect.
-fn ignored_keys(definition: usize, written: &Value, expanded: &Expanded) -> Vec<Remark> {
-    let kind = Kind::of(written);
-    let mut remarks = Vec::new();
-    for key in find_unknown_keys(kind, written) {
-        // An invalid short form has an error for the same key.
-        if expanded.errors().any(|error| error.path == key.path) || !key.is_silently_ignored() {
-            continue;
-        }
-        let advice = match key.suggestion {
-            Some(meant) => format!("Did you mean {meant}?"),
-            None => advice_without_suggestion(kind, &key.name).into(),
-        };
-        let thing = kind.with_article();
-        let text = format!(
-            "{} is ignored: {thing} has no such setting. {advice}",
-            key.name
-        );
-        remarks.push(Remark {
-            definition,
-            path: key.path,
-            text,
-        });
-    }
-    for (problem, warning) in expanded.ignored.iter().zip(expanded.warnings()) {
-        let path = problem.path.clone();
-        remarks.push(Remark {
-            definition,
-            path,
-            text: format!("{warning}."),
-        });
-    }
-    remarks
-}
-
-/// Only `id` and `name` tell an app from a job, so an unknown key may belong to the other kind.
-fn advice_without_suggestion(kind: Kind, key: &str) -> &'static str {
-    let is_key_of = |other| find_unknown_keys(other, &json!({ key: null })).is_empty();
-    match kind {
-        Kind::Job if is_key_of(Kind::App) => "For an app, write id instead of name.",
-        Kind::App if is_key_of(Kind::Job) => "For a job, write name instead of id.",
-        _ => "Check the spelling.",
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{Kind, advice_without_suggestion as advice};
-
-    #[test]
-    fn a_key_of_the_other_kind_gets_advice_about_id_and_name() {
-        assert!(advice(Kind::Job, "instances").starts_with("For an app"));
-        assert!(advice(Kind::App, "schedule").starts_with("For a job"));
-        assert_eq!(advice(Kind::Job, "colour"), "Check the spelling.");
-    }
 }

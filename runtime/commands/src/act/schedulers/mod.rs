@@ -44,9 +44,6 @@ pub struct Common {
     /// For a dry run, the definitions that precede this one in its file.
     #[arg(skip)]
     earlier: Vec<serde_json::Value>,
-    /// Whether the unknown keys of the definition were reported already.
-    #[arg(skip)]
-    has_warned: bool,
     /// Whether to ask even if the change only adds.
     #[arg(skip)]
     always_asks: bool,
@@ -444,7 +441,6 @@ fn make(
         may_start_empty,
         source,
         earlier,
-        has_warned,
         always_asks,
         only_new,
     }: &Common,
@@ -476,10 +472,7 @@ fn make(
     if force && !planned.preview.rehearse.is_empty() {
         planned.preview.rehearse.push("--force".into());
     }
-    // A master of another release may know other keys, so show its warning if that differs.
-    let is_repeated = *has_warned && planned.warning == change.ignored_keys();
-    let warning = if is_repeated { &None } else { &planned.warning };
-    for warning in warning.iter().chain(&planned.hints) {
+    for warning in &planned.hints {
         session.hint(format_args!("{}", session.shown(warning)));
     }
     let preview = &planned.preview;

@@ -45,7 +45,8 @@ pub struct Flags {
     /// jobs, or - for standard input. Definitions are deployed in order, and replace existing ones.
     #[arg(conflicts_with_all = OF_COMMANDS)]
     pub(super) file: Option<PathBuf>,
-    /// Refuse a file that has an unknown or ignored key, instead of warning about it.
+    /// Refuse a Compose file that has settings without an effect in Tepui, instead of warning
+    /// about them. Other files are always read that strictly.
     #[arg(long, requires = "file", conflicts_with = "job")]
     pub(super) strict: bool,
     /// Refuse to change an app, a group or a job that exists already.
@@ -99,12 +100,8 @@ fn run_file(session: &mut Session<'_, '_>, path: &Path, flags: &Flags) -> Result
     let allowed = Vec::from_iter(flags.allowed_paths.iter().map(|path| absolute(path)));
     let scope = Scope::around(&absolute(path), &Disk, &allowed);
     let file = File::read(session, path, &bytes, &scope)?;
-    file.check(session, &flags.common.of, flags.strict)?;
-    let deployed = deploy_file(session, &file, path, flags);
-    if !flags.common.consent.dry_run {
-        file.remind(session);
-    }
-    deployed
+    file.check(session, &flags.common.of)?;
+    deploy_file(session, &file, path, flags)
 }
 
 /// Fails if the change replaces a definition.
@@ -132,7 +129,6 @@ fn deploy_file(
     let moves = super::moved_domains::stage(session, &flags.common.of, &mut changes);
     let mut common = Common {
         source: (path != "-").then(|| path.display().to_string()),
-        has_warned: true,
         ..flags.data.added_to(&flags.common)
     };
     // A mistake in a later definition must not leave half of the file deployed.

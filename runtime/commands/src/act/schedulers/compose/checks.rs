@@ -23,6 +23,15 @@ pub(super) fn with_cluster(
     change: &Change,
     of: &Scheduler,
 ) -> Result<(), Failure> {
+    // `change` has the long form, which lacks the short keys without an effect.
+    let definition = project.group.clone();
+    let ignored = Change::PutGroup { definition }.ignored_keys();
+    if !ignored.is_empty() {
+        let remarks = ignored
+            .iter()
+            .map(|one| project.locate(&one.path, &one.message));
+        return Err(refusal(&Vec::from_iter(remarks)));
+    }
     let path = format!("{API}change");
     let body = request(change, of, dry_run(true));
     let reply = session.send(&Request::new(&path, Some(&body), Some(session.timeout)))?;
