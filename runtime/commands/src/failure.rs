@@ -21,6 +21,10 @@ pub mod code {
     pub const REFUSED: u8 = 5;
     /// A deployment failed and was rolled back to the last working version.
     pub const REVERTED: u8 = 6;
+    /// A dry run or a rehearsal lacks the information for a verdict.
+    pub const CANNOT_TELL: u8 = 7;
+    /// A dry run has found too little capacity for the change.
+    pub const DOES_NOT_FIT: u8 = 8;
     /// `--timeout` has passed.
     pub const TIMEOUT: u8 = 124;
     /// Interrupted by Ctrl-C. As in shells, the code is 128 plus the number of SIGINT.
@@ -40,6 +44,8 @@ Exit codes:
   4    no master is reachable, or there is no leader
   5    permission denied, or the change was not confirmed
   6    a deployment failed and was rolled back
+  7    --dry-run cannot tell whether the change fits
+  8    --dry-run has found that the change does not fit
   124  --timeout expired
   130  interrupted by Ctrl-C
   141  the output pipe was closed

@@ -56,8 +56,9 @@ pub enum AppQuestion {
 /// The result of a capacity check. The default adds nothing to the preview.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RoomAnswer {
-    /// Whether the change fits, or `None` if the check could not decide.
+    /// Whether the change fits, or `None` if it needs no capacity or the check could not decide.
     pub fits: Option<bool>,
+    pub cannot_tell: bool,
     pub sentence: Option<String>,
 }
 
@@ -67,6 +68,7 @@ impl RoomAnswer {
     pub fn cannot_tell(why: &str) -> RoomAnswer {
         RoomAnswer {
             fits: None,
+            cannot_tell: true,
             sentence: Some(format!("Cannot tell whether it fits. {why}")),
         }
     }
@@ -85,6 +87,7 @@ impl RoomAnswer {
                 self.sentence = None;
             }
             self.fits = Some(false);
+            self.cannot_tell = false;
         }
         self.add(finding.map(|one| format!("Warning: {}", one.text)));
         self
@@ -105,6 +108,7 @@ impl RoomAnswer {
         };
         RoomAnswer {
             fits: Some(fits),
+            cannot_tell: false,
             sentence: Some(sentence),
         }
     }
@@ -133,6 +137,7 @@ impl Preview {
             return Err(Need::Room(question).into());
         };
         self.fits = answer.fits;
+        self.cannot_tell = answer.cannot_tell;
         let place = place.min(self.effects.len());
         self.effects.splice(place..place, answer.sentence.clone());
         if let Some(count) = &mut self.task_effects
@@ -290,6 +295,7 @@ fn of_run(
     {
         return Ok(RoomAnswer {
             fits: Some(false),
+            cannot_tell: false,
             sentence: Some(format!("The scheduler would refuse it: {why}.")),
         });
     }
@@ -367,6 +373,7 @@ fn of_change(
         Err(Error::Refused(tepui_services::Error::TooManyDeployments(most))) => {
             return Ok(RoomAnswer {
                 fits: Some(false),
+                cannot_tell: false,
                 sentence: Some(format!(
                     "Does not fit now: the scheduler allows {} at once. Wait until one finishes.",
                     counted(most, "deployment")

@@ -40,6 +40,9 @@ pub struct Preview {
     /// Whether the cluster has capacity for the tasks. Absent if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fits: Option<bool>,
+    /// Whether the change needs capacity, and it is unknown if the cluster has it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub cannot_tell: bool,
     /// The arguments of the `tepui` command that rehearses the change. `FILE` stands for a file
     /// with the definition.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -56,16 +56,11 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>) -> Result<Plan, Sto
             plan.say("Starts the runs that were due before the restore. They may have run before.");
         }
         Change::DeleteJob { .. } => {
+            require_other_parents(to, name, &current.children)?;
             plan = Plan::new(["Delete", "Deleted"], &what, Call::new("DELETE", own, None));
             plan.say("Its definition and its history are removed.");
             if !current.runs.is_empty() {
                 plan.say(format!("Kills {open}."));
-            }
-            if !current.children.is_empty() {
-                let children = current.children.join(", ");
-                plan.say(format!(
-                    "Refused if it is the only parent of one of: {children}."
-                ));
             }
             plan.planned.preview.typed = Some(name.to_string());
         }
@@ -89,6 +84,31 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>) -> Result<Plan, Sto
     }
     plan.expect(&settings(&current.definition));
     Ok(plan)
+}
+
+/// Fails if the scheduler would refuse to delete the job `name`, because a child has no other
+/// parent.
+fn require_other_parents(
+    to: &mut Connection<'_>,
+    name: &str,
+    children: &[String],
+) -> Result<(), Stop> {
+    if children.is_empty() {
+        return Ok(());
+    }
+    let replies = to.ask_all(children.iter().map(|child| status_of(child)).collect())?;
+    for (child, reply) in children.iter().zip(replies) {
+        // The scheduler still decides about a child that the caller may not see.
+        if let Ok(Some(job)) = found(to, reply)
+            && job.row.parents == [name]
+        {
+            let text = format!(
+                "Job {name} is the only parent of {child}. Change or delete that job first."
+            );
+            return Err(Refusal::Invalid(text).into());
+        }
+    }
+    Ok(())
 }
 
 fn put(definition: &Value) -> Call {

@@ -24,6 +24,7 @@ pub(super) fn submit(to: &mut Connection<'_>, name: &str, work: &Value) -> Resul
     let large = large_agents(to, &checked);
     // An agent can lend more than its total.
     if large < hosts && work["revocable"] != true {
+        plan.planned.preview.fits = Some(false);
         plan.planned.hints.push(format!(
             "{name}: it needs {} with that many CPUs, GPUs and memory, and the cluster has \
              {large}. It waits until more join.",

@@ -96,10 +96,22 @@ fn approve(
             let text = description(session, preview, &would) + &rehearsal(session, preview);
             session.say(format_args!("{text}"))?;
         }
-        return Ok(false);
+        return verdict(preview).map(|()| false);
     }
     agree(session, preview, consent)?;
     Ok(true)
+}
+
+/// The outcome of a dry run that has printed `preview`.
+fn verdict(preview: &Preview) -> Result<(), Failure> {
+    if preview.fits == Some(false) {
+        Err(Failure::new(code::DOES_NOT_FIT, "the change does not fit"))
+    } else if preview.cannot_tell {
+        let text = "cannot tell whether the change fits";
+        Err(Failure::new(code::CANNOT_TELL, text))
+    } else {
+        Ok(())
+    }
 }
 
 /// Turns a question such as `Drain agent-0007?` into `Would drain agent-0007`.

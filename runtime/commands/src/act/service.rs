@@ -265,7 +265,8 @@ pub fn consents(
     } else {
         description(session, preview, &would(&preview.title))
     };
-    session.say(format_args!("{text}")).map(|()| false)
+    session.say(format_args!("{text}"))?;
+    super::verdict(preview).map(|()| false)
 }
 
 /// Writes the outcome of a change.

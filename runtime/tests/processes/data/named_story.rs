@@ -60,6 +60,11 @@ fn the_data_of_a_group_survives_renames_removals_and_moves() {
     site.until_files("/shop/data", &all);
 
     let renamed = site.file(&shop("backend", "files"));
+    let dry_run = cluster.run(&["run", &renamed, "--dry-run"]);
+    assert_eq!(
+        (dry_run.status.code(), &*dry_run.stdout),
+        (Some(5), &b""[..])
+    );
     let refusal = site.output(&["run", &renamed, "--yes", "--force"]);
     assert!(refusal.contains("--start-empty /shop/files"), "{refusal}");
     assert!(

@@ -53,14 +53,11 @@ fn all_tools_name_what_depends_on_a_host() {
     for (words, wanted) in [
         (&["rehearse", "--lose=data", "--runs=1"][..], 1),
         (&["plan", "what-if", "--from", "--lose=host=data"], 2),
-        (&["drain", "data", "--dry-run"], 0),
+        (&["drain", "data", "--dry-run"], 8),
     ] {
         let (code, text) = printed(&cluster, words);
         let text = Vec::from_iter(text.split_whitespace()).join(" ");
-        assert!(
-            text.contains(stops) && (wanted == 0 || code == wanted),
-            "{words:?}: {text}"
-        );
+        assert!(text.contains(stops) && code == wanted, "{words:?}: {text}");
     }
     for words in [
         &["destroy", "/shop/db", "--dry-run"][..],

@@ -5,7 +5,7 @@ mod operations;
 mod routed;
 mod volumes;
 
-use super::pages::{file, run, says};
+use super::pages::{exits_with, file, run, says};
 use crate::support::cluster::Cluster;
 use crate::support::free_stretch;
 use serde_json::{Value, json};
@@ -62,7 +62,7 @@ fn tasks_move_without_a_gap() {
 
     // Without spare capacity, the command times out and nothing is killed.
     let drain = ["drain", &first, "--start-first", "--yes"];
-    let preview = says(&site, &[&drain[..], &["--dry-run"]].concat());
+    let preview = exits_with(8, &site, &[&drain[..], &["--dry-run"]].concat());
     assert!(
         preview.contains("has capacity, so the command waits for: 4 tasks (/web)"),
         "{preview}"

@@ -22,8 +22,13 @@ pub(super) fn run(site: &Cluster, words: &[&str]) -> (i32, String, String) {
 
 #[track_caller]
 pub(super) fn says(site: &Cluster, words: &[&str]) -> String {
+    exits_with(0, site, words)
+}
+
+#[track_caller]
+pub(super) fn exits_with(wanted: i32, site: &Cluster, words: &[&str]) -> String {
     let (code, out, errors) = run(site, words);
-    assert_eq!(code, 0, "{words:?}: {out}{errors}");
+    assert_eq!(code, wanted, "{words:?}: {out}{errors}");
     out
 }
 

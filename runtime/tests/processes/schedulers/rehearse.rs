@@ -1,6 +1,6 @@
 //! Rehearses changes on a live cluster, and then applies them to compare the results.
 
-use super::pages::{file, run, says};
+use super::pages::{exits_with, file, run, says};
 use crate::support::cluster::Cluster;
 use crate::support::until;
 use serde_json::json;
@@ -37,7 +37,7 @@ fn a_rehearsal_changes_nothing_and_its_verdicts_come_true() {
 
     app["env"]["PASSWORD"] = json!("second-password");
     let path = file(&site, &app);
-    let dry = says(&site, &["run", &path, "--dry-run"]);
+    let dry = exits_with(8, &site, &["run", &path, "--dry-run"]);
     assert!(
         dry.contains("Does not fit: no old instance may stop"),
         "{dry}"
@@ -104,7 +104,7 @@ fn further_instances_of_a_version_that_keeps_failing_do_not_fit() {
     service.api.until("/v2/apps/bad", "it has failed", |all| {
         all["app"]["lastTaskFailure"].is_object()
     });
-    let preview = says(&site, &["scale", "bad", "2", "--force", "--dry-run"]);
+    let preview = exits_with(8, &site, &["scale", "bad", "2", "--force", "--dry-run"]);
     assert!(
         preview.contains("no new instance would become ready"),
         "{preview}"
@@ -129,12 +129,21 @@ fn predictions_count_earlier_definitions_and_the_flags_of_schedulers() {
     master.until("/tepui/v1/apps", "the scheduler is found", |_| true);
     master.until("/tepui/v1/jobs", "the scheduler is found", |_| true);
     let verdicts = |definitions: serde_json::Value| -> Vec<bool> {
-        let out = says(&site, &["run", &file(&site, &definitions), "--dry-run"]);
+        let (code, out, _) = run(&site, &["run", &file(&site, &definitions), "--dry-run"]);
         let lines = out
             .lines()
             .map(str::trim)
             .filter(|line| line.starts_with("Fits") || line.contains("not fit"));
-        lines.map(|line| line.starts_with("Fits")).collect()
+        let verdicts = Vec::from_iter(lines.map(|line| line.starts_with("Fits")));
+        let wanted = if verdicts.contains(&false) {
+            8
+        } else if out.contains("Cannot tell") {
+            7
+        } else {
+            0
+        };
+        assert_eq!(code, wanted, "{out}");
+        verdicts
     };
     // The agent has 8 CPUs. The sizes below are chosen so that some combinations fit on it and
     // others do not.
@@ -180,7 +189,7 @@ fn a_file_is_rehearsed_in_order_and_a_queued_job_may_take_freed_capacity() {
     let orphan = json!({ "name": "child", "command": "true", "parents": ["nobody"] });
     let (code, _, errors) = rehearse(orphan.clone());
     assert!(code == 2 && errors.contains("nobody"), "{errors}");
-    let preview = says(&site, &["run", &file(&site, &orphan), "--dry-run"]);
+    let preview = exits_with(8, &site, &["run", &file(&site, &orphan), "--dry-run"]);
     assert!(preview.contains("would refuse it"), "{preview}");
 
     assert_eq!(rehearse(app("/old", 7)).0, 0);
@@ -189,4 +198,8 @@ fn a_file_is_rehearsed_in_order_and_a_queued_job_may_take_freed_capacity() {
     until("the rehearsal knows of the queued run", || {
         (rehearse(app("/old", 7)).0 == 7).then_some(())
     });
+    let mut changed = app("/old", 7);
+    changed["cmd"] = json!("sleep 601");
+    let preview = exits_with(7, &site, &["run", &file(&site, &changed), "--dry-run"]);
+    assert!(preview.contains("Cannot tell"), "{preview}");
 }

@@ -54,10 +54,6 @@ use tepui_sim::explain;
 /// The maximum size of a definition file in bytes, the same as for `tepui run`.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// The exit code if all runs passed, but the verdict depends on something that the rehearsal cannot
-/// determine.
-const CANNOT_TELL: u8 = 7;
-
 /// Runs `tepui rehearse`.
 pub fn run(flags: &Flags) -> ExitCode {
     let say = &mut |line: &str| say::sentence(line);
@@ -258,14 +254,14 @@ fn verdict(rehearsal: &Rehearsal, runs: u64) -> (&'static str, u8) {
     let shown = rehearsal.shown();
     match shown.wrong {
         Some(RunFailure::Broken(_)) => ("simulation_failed", runs::BROKEN),
-        Some(_) if rehearsal.unsimulated_capacity.is_some() => ("cannot_tell", CANNOT_TELL),
+        Some(_) if rehearsal.unsimulated_capacity.is_some() => ("cannot_tell", code::CANNOT_TELL),
         Some(RunFailure::Site(_)) => ("site_fails", code::FAILED),
         Some(RunFailure::NotDone(_)) => ("not_done", code::FAILED),
         Some(RunFailure::Failed(_)) => ("deployment_failed", code::FAILED),
         Some(RunFailure::TooFew(_)) => ("too_few_serve", code::FAILED),
         Some(RunFailure::Refused(_)) => ("refused", code::FAILED),
         None if (rehearsal.count as u64) < runs => ("interrupted", code::INTERRUPTED),
-        None if !rehearsal.uncertainties.is_empty() => ("cannot_tell", CANNOT_TELL),
+        None if !rehearsal.uncertainties.is_empty() => ("cannot_tell", code::CANNOT_TELL),
         None if shown.returned.is_some() => ("returned", code::DONE),
         None => ("fits", code::DONE),
     }

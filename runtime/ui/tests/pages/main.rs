@@ -42,6 +42,7 @@ struct TestRequest<'a> {
 
 static NO_SENTENCE: RoomAnswer = RoomAnswer {
     fits: None,
+    cannot_tell: false,
     sentence: None,
 };
 

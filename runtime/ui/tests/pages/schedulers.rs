@@ -24,7 +24,7 @@ const PAGES: [&str; 17] = [
     "/ui/calendar",
     "/ui/graph",
     "/ui/define/job?job=export",
-    "/ui/change?do=delete-job&job=export",
+    "/ui/change?do=delete-job&job=poll",
     "/ui/apps/shop%2Fdb",
     "/ui/apps/shop%2Fadmin",
     "/ui/change?do=destroy&app=/shop/db",
@@ -235,6 +235,14 @@ fn the_editor_keeps_yaml_as_it_was_typed_until_a_field_changes() {
     );
     let two = edit("id: a\n---\nid: b\n", "")["problem"].to_string();
     assert!(two.contains("exactly one definition"), "{two}");
+}
+
+#[test]
+fn the_preview_refuses_to_delete_the_only_parent_of_a_job() {
+    let body = r#"{"do":"delete-job","job":"export","dry_run":true}"#;
+    let (answer, _) = send(TestRequest::post("/tepui/v1/change", body));
+    assert_eq!(answer.status, 400);
+    assert!(text(&answer).contains("only parent of report"));
 }
 
 #[test]

@@ -167,6 +167,7 @@ pub fn of_outlook(outlook: &DrainOutlook) -> Preview {
     Preview {
         effects,
         fits: outlook.fits(),
+        cannot_tell: outlook.uncertainty.is_some(),
         ..Preview::default()
     }
 }
@@ -179,6 +180,7 @@ pub fn merge(preview: &mut Preview, own: &Preview, start_first: bool) {
         preview.effects = preview.effects_beyond_tasks().to_vec();
         preview.task_effects = Some(0);
         preview.fits = own.fits;
+        preview.cannot_tell = own.cannot_tell;
         preview.room = None;
         preview.rehearse.clear();
     }

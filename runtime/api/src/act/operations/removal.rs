@@ -251,6 +251,7 @@ fn check(
     preview.effects.extend(overridden.iter().map(warning));
     if order.drain.method != DrainMethod::Immediate {
         preview.effects.extend(drain::of_outlook(&outlook).effects);
+        preview.cannot_tell = outlook.uncertainty.is_some();
     }
     let warnings = unserved.iter().map(|text| format!("Warning: {text}"));
     preview.effects.extend(warnings);

@@ -476,15 +476,18 @@ fn make(
         session.hint(format_args!("{}", session.shown(warning)));
     }
     let preview = &planned.preview;
-    if consent.dry_run {
-        let text = description(session, preview, &would(&preview.title));
-        let text = text + &rehearsal(session, preview);
-        if let Some(refusal) = preview.missing_order(may_start_empty) {
-            session.hint(format_args!("{}", session.shown(&refusal)));
-        }
-        return report(session, *consent, &planned, &text).map(|()| None);
+    if consent.dry_run && consent.json {
+        report(session, *consent, &planned, "")?;
     }
     require_order(session, &planned, may_start_empty)?;
+    if consent.dry_run {
+        if !consent.json {
+            let text = description(session, preview, &would(&preview.title));
+            let rehearsal = rehearsal(session, preview);
+            session.say(format_args!("{text}{rehearsal}"))?;
+        }
+        return super::verdict(preview).map(|()| None);
+    }
     if !planned.only_adds || *always_asks || session.target.is_protected {
         agree(session, preview, *consent)?;
     }

@@ -155,8 +155,18 @@ fn deploy_file(
         }
     }
     let mut has_changed = false;
+    let mut verdict = Ok(());
     for (index, change) in changes.iter().enumerate() {
-        let outcome = deploy(session, change, &common, flags.deploying)?;
+        let outcome = match deploy(session, change, &common, flags.deploying) {
+            // A dry run shows all definitions, and ends with the worst verdict.
+            Err(failure) if [code::CANNOT_TELL, code::DOES_NOT_FIT].contains(&failure.code) => {
+                if verdict.is_ok() || failure.code == code::DOES_NOT_FIT {
+                    verdict = Err(failure);
+                }
+                Outcome::Open
+            }
+            outcome => outcome?,
+        };
         has_changed |= outcome != Outcome::Unchanged;
         // Stop if this deployment is waiting for a promotion. Later definitions may depend on the
         // new version, and rolling it back would not undo them.
@@ -186,7 +196,7 @@ fn deploy_file(
     if !common.consent.dry_run && !flags.deploying.waiting.no_wait {
         unserved::warn(session, &common.of, &changes, has_changed);
     }
-    Ok(())
+    verdict
 }
 
 pub(super) fn with_user(mut change: Change, flags: &Flags) -> Change {

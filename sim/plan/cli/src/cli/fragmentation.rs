@@ -4,12 +4,11 @@ use super::outputs::Outputs;
 use super::session::{Answer, Done, Session};
 use super::source::{Filling, Source, warnings};
 use super::steps;
-use super::verdict::{EXIT_CANNOT_TELL, Verdict};
+use super::verdict::Verdict;
 use crate::report::fragmentation::{Fragmented, OfMachine};
 use crate::report::{Headline, Report, Step, words::percent};
 use clap::Args;
 use serde_json::{Map, Value, json};
-use std::process::ExitCode;
 use tepui_core::placement::Policy;
 use tepui_plan::cluster::shape_in_words;
 use tepui_plan::fit::stranded::{self, Kind, RESOURCES};
@@ -124,7 +123,7 @@ fn cannot_tell(
         json: &|| vec![json.clone()],
         details: &|| (),
     })?;
-    Ok(ExitCode::from(EXIT_CANNOT_TELL))
+    Ok(Verdict::CannotTell.status())
 }
 
 fn next_steps(arguments: &Fragmentation, has_gpus: bool) -> Vec<Step> {

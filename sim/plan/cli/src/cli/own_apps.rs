@@ -1,10 +1,9 @@
 //! The verdict of `what-if` for Tepui's own apps, computed with their scheduler's placement logic.
 
-use super::verdict::{EXIT_CANNOT_TELL, Evidence, Verdict};
+use super::verdict::Verdict;
 use crate::report::Headline;
 use crate::report::words::{count, first_of};
 use std::collections::BTreeMap;
-use std::process::ExitCode;
 use tepui_capacity::impact::{Finding, Impact};
 use tepui_capacity::{Capacity, Cause, Outage, Preempted, STEPS_DEFAULT, Shortfall, Uncertainty};
 use tepui_core::ids::AgentId;
@@ -55,54 +54,30 @@ pub(super) struct Any<'a> {
     pub(super) times: usize,
 }
 
-/// The verdict of the simulation and of the scheduler's calculation together.
-pub(super) struct Outcome {
-    pub(super) verdict: Verdict,
-    is_uncertain: bool,
-}
-
-impl Outcome {
-    /// Combines the verdict of the simulation with the verdict for Tepui's own apps, and corrects
-    /// the headline accordingly.
-    pub(super) fn of(
-        given: &Given,
-        changes: &Changes,
-        any: Any<'_>,
-        evidence: &Evidence<'_>,
-        headline: &mut Headline,
-    ) -> Result<Outcome, PlanError> {
-        let mut outcome = Outcome {
-            verdict: evidence.verdict(),
-            is_uncertain: false,
-        };
-        if let Some(own) = OwnApps::judge(given, changes, any)? {
-            outcome.verdict = own.amend(headline, outcome.verdict);
-            outcome.is_uncertain = own.is_uncertain(evidence.wants_sample && !evidence.is_strict);
-        }
-        let gaps = given.export.iter().flat_map(|one| &one.export.gaps);
-        let mut unknown = gaps.filter(|gap| matches!(gap, Gap::NotRecorded(_) | Gap::HiddenApps));
-        let loses = !changes.lose.is_empty() || any.field.is_some();
-        if let Some(gap) = unknown.next()
-            && loses
-            && outcome.verdict != Verdict::DoesNotSurvive
-        {
-            headline.verdict = format!("Cannot tell. {gap}");
-            outcome.verdict = Verdict::CannotTell;
-            outcome.is_uncertain = true;
-        }
-        Ok(outcome)
+/// Combines the verdict of the simulation with the verdict for Tepui's own apps, and corrects the
+/// headline accordingly.
+pub(super) fn combined_verdict(
+    given: &Given,
+    changes: &Changes,
+    any: Any<'_>,
+    simulated: Verdict,
+    headline: &mut Headline,
+) -> Result<Verdict, PlanError> {
+    let verdict = match OwnApps::judge(given, changes, any)? {
+        Some(own) => own.amend(headline, simulated),
+        None => simulated,
+    };
+    let gaps = given.export.iter().flat_map(|one| &one.export.gaps);
+    let mut unknown = gaps.filter(|gap| matches!(gap, Gap::NotRecorded(_) | Gap::HiddenApps));
+    let loses = !changes.lose.is_empty() || any.field.is_some();
+    if let Some(gap) = unknown.next()
+        && loses
+        && verdict != Verdict::DoesNotSurvive
+    {
+        headline.verdict = format!("Cannot tell. {gap}");
+        return Ok(Verdict::CannotTell);
     }
-
-    /// Returns the command's exit code. A definite verdict gives `usual`. Otherwise the code is
-    /// `EXIT_CANNOT_TELL` if the outcome is marked as uncertain, or else the result of
-    /// [`Evidence::status`].
-    pub(super) fn status(&self, evidence: &Evidence<'_>, usual: ExitCode) -> ExitCode {
-        match self.verdict {
-            Verdict::CannotTell if self.is_uncertain => ExitCode::from(EXIT_CANNOT_TELL),
-            Verdict::CannotTell => evidence.status(usual),
-            Verdict::Survives | Verdict::DoesNotSurvive => usual,
-        }
-    }
+    Ok(verdict)
 }
 
 impl OwnApps {
@@ -253,16 +228,6 @@ impl OwnApps {
             headline.notes.push(note.to_owned());
         }
         verdict
-    }
-
-    /// Whether it is unknown if the apps survive some loss of machines. A check that is too large
-    /// to be complete does not count if the user asked for only a sample (`wants_sample`).
-    fn is_uncertain(&self, wants_sample: bool) -> bool {
-        match &self.uncertainty {
-            Some((_, Uncertainty::TooLarge)) => !wants_sample,
-            Some(_) => true,
-            None => false,
-        }
     }
 
     fn survival(&self) -> String {

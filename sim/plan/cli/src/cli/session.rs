@@ -1,6 +1,7 @@
 //! What all commands share: the search budget, progress output, and the result in all its formats.
 
 use super::outputs::Outputs;
+use super::verdict::Verdict;
 use crate::report::{Headline, Report, words::count};
 use serde_json::{Value, json};
 use std::cell::Cell;
@@ -15,9 +16,6 @@ use tepui_plan::PlanError;
 use tepui_plan::budget::{Budget, Watch};
 use tepui_plan::input::Ask;
 use tepui_render::{plain, say};
-
-/// The exit status if the requested tasks do not fit.
-const EXIT_DOES_NOT_FIT: u8 = 2;
 
 /// The result of a command: its exit status, or why it failed.
 pub(super) type Done = Result<ExitCode, PlanError>;
@@ -106,9 +104,9 @@ impl<'a> Session<'a> {
 
     /// Writes and prints the answer, and returns its exit status.
     pub(super) fn answer(&self, answer: Answer<'_>) -> Done {
-        let code = if answer.fits { 0 } else { EXIT_DOES_NOT_FIT };
+        let verdict = Verdict::of(answer.fits);
         self.show(answer)?;
-        Ok(ExitCode::from(code))
+        Ok(verdict.status())
     }
 
     /// Writes and prints the answer.

@@ -7,8 +7,11 @@ use std::process::ExitCode;
 use tepui_plan::input::Unmodelled;
 use tepui_what_if::Losses;
 
-/// The exit status if the planner cannot tell whether the cluster survives.
-pub(super) const EXIT_CANNOT_TELL: u8 = 7;
+/// The exit status if the requested tasks do not fit, or the cluster does not survive.
+const EXIT_DOES_NOT_FIT: u8 = 2;
+
+/// The exit status of each answer that starts with "Cannot tell".
+const EXIT_CANNOT_TELL: u8 = 7;
 
 /// The maximum number of unmodelled rules to name in the first line of the answer. A note below it
 /// lists all of them.
@@ -22,6 +25,23 @@ pub(super) enum Verdict {
     CannotTell,
 }
 
+impl Verdict {
+    pub(super) const fn of(fits: bool) -> Verdict {
+        match fits {
+            true => Verdict::Survives,
+            false => Verdict::DoesNotSurvive,
+        }
+    }
+
+    pub(super) fn status(self) -> ExitCode {
+        match self {
+            Verdict::Survives => ExitCode::SUCCESS,
+            Verdict::DoesNotSurvive => ExitCode::from(EXIT_DOES_NOT_FIT),
+            Verdict::CannotTell => ExitCode::from(EXIT_CANNOT_TELL),
+        }
+    }
+}
+
 /// The simulation results and options from which the planner decides whether the cluster survives a
 /// loss of machines.
 pub(super) struct Evidence<'a> {
@@ -31,9 +51,6 @@ pub(super) struct Evidence<'a> {
     /// lose.
     pub(super) losses: Option<&'a Losses>,
     pub(super) unmodelled: &'a Unmodelled,
-    /// Whether the user explicitly asked for a sample of the losses, with `--draws`.
-    pub(super) wants_sample: bool,
-    pub(super) is_strict: bool,
 }
 
 impl Evidence<'_> {
@@ -45,18 +62,6 @@ impl Evidence<'_> {
         } else {
             Verdict::Survives
         }
-    }
-
-    /// The exit status: 7 if an uncertain verdict must be reported, and otherwise `usual`, the
-    /// status that only says whether the cluster survived all simulations.
-    pub(super) fn status(&self, usual: ExitCode) -> ExitCode {
-        // Without `--strict`, exit with 7 only for a sample that the user did not ask for. Existing
-        // scripts rely on status 0 for a requested sample, and for unmodelled rules.
-        let is_unexpected = self.sample().is_some() && !self.wants_sample;
-        if self.verdict() == Verdict::CannotTell && (self.is_strict || is_unexpected) {
-            return ExitCode::from(EXIT_CANNOT_TELL);
-        }
-        usual
     }
 
     /// The first line of the answer, from a sentence about what was simulated.

@@ -2,7 +2,7 @@
 
 use super::fix::{Fix, Run};
 use super::outputs::Outputs;
-use super::own_apps::{Any, Outcome};
+use super::own_apps::{Any, combined_verdict};
 use super::session::{self, Done, Session};
 use super::source::{Filled, Filling, Source, warnings};
 use super::verdict::{Evidence, Verdict};
@@ -51,7 +51,7 @@ const SIZE_MIN: usize = 500;
 #[command(
     after_help = "The cluster is simulated with the master's own allocator.\n\
     Exit status: 0 it survives, 1 bad flags, or input that allows no verdict, 2 it does not, \
-    7 cannot tell, because there are too many losses to try (see also --strict)."
+    7 cannot tell, because not all losses were tried or a rule is not modelled."
 )]
 pub(super) struct WhatIf {
     #[command(flatten)]
@@ -77,8 +77,7 @@ pub(super) struct WhatIf {
     /// million. By default, all losses are tried as long as that takes about ten seconds.
     #[arg(long, value_name = "N", requires = "lose_any")]
     draws: Option<usize>,
-    /// Exit with 7 whenever the answer is "cannot tell": also if --draws leaves out losses, or if
-    /// the input has rules that are not modelled.
+    /// Has no effect: "cannot tell" always exits with 7.
     #[arg(long)]
     strict: bool,
     /// Add machines like the one of this name, or like those with this attribute `type`, also with
@@ -157,21 +156,6 @@ impl WhatIf {
         Ok((futures(&changes, &losses), Some(losses)))
     }
 
-    fn evidence<'a>(
-        &self,
-        survived: bool,
-        losses: Option<&'a Losses>,
-        given: &'a Given,
-    ) -> Evidence<'a> {
-        Evidence {
-            survived,
-            losses,
-            unmodelled: &given.unmodelled,
-            wants_sample: self.draws.is_some(),
-            is_strict: self.strict,
-        }
-    }
-
     fn settings(&self, given: &Given, filled: &Filled) -> Result<Settings, PlanError> {
         let mut models = ModelNames(filled.snapshot.models.clone());
         let shapes = self.shapes.iter().map(|wanted| {
@@ -216,7 +200,11 @@ pub(super) fn run(arguments: &WhatIf, session: &Session<'_>) -> Done {
         best_cases: &best_cases,
         may_preempt: (given.export.iter()).any(|one| !one.export.operator.preemptible.is_empty()),
     };
-    let evidence = arguments.evidence(survives, losses.as_ref(), &given);
+    let evidence = Evidence {
+        survived: survives,
+        losses: losses.as_ref(),
+        unmodelled: &given.unmodelled,
+    };
     let mut headline = Headline {
         verdict: evidence.headline(&futures.verdict()) + &uncertainty,
         baseline: input.baseline(&given, filling, &filled),
@@ -233,11 +221,12 @@ pub(super) fn run(arguments: &WhatIf, session: &Session<'_>) -> Done {
         None => headline.next = vec![lose_more(arguments, losses.as_ref(), session)],
     }
     let changes = arguments.changes(&given)?;
-    let outcome = Outcome::of(&given, &changes, arguments.any(), &evidence, &mut headline)?;
-    let survives = outcome.verdict != Verdict::DoesNotSurvive;
+    let simulated = evidence.verdict();
+    let verdict = combined_verdict(&given, &changes, arguments.any(), simulated, &mut headline)?;
+    let survives = verdict != Verdict::DoesNotSurvive;
     let json = || {
         vec![json!({
-            "outcome": outcome.verdict,
+            "outcome": verdict,
             "survives": survives,
             "losses": losses.as_ref().map(coverage),
             "policy": filled.policy.to_string(),
@@ -247,7 +236,7 @@ pub(super) fn run(arguments: &WhatIf, session: &Session<'_>) -> Done {
             "best_cases": best_cases,
         })]
     };
-    let status = session.answer(session::Answer {
+    session.show(session::Answer {
         headline,
         fits: survives,
         inputs: &|| input.described(&given.workload(), &given.notes),
@@ -255,7 +244,7 @@ pub(super) fn run(arguments: &WhatIf, session: &Session<'_>) -> Done {
         json: &json,
         details: &|| show(&futures),
     })?;
-    Ok(outcome.status(&evidence, status))
+    Ok(verdict.status())
 }
 
 fn note_left_out(left_out: usize, uncertainty: &mut String, how: &mut String) {
@@ -423,7 +412,7 @@ fn lose_more(arguments: &WhatIf, losses: Option<&Losses>, session: &Session<'_>)
         && arguments.draws.is_none()
     {
         let draws = losses.possible.min(DRAWS_MAX as u64);
-        let command = format!("{} --draws {draws} --strict", session.outputs.command);
+        let command = format!("{} --draws {draws}", session.outputs.command);
         return Step::new("Try more losses, however long it takes", command);
     }
     let any = arguments.lose_any.as_deref().unwrap_or("host");

@@ -64,7 +64,7 @@ fn a_sample_is_no_verdict() {
     says("huge", files, &format!("{any} 3"), 7, &texts);
     let texts = ["Cannot tell (2,00"];
     let draws = format!("{any} 3 --draws 2000");
-    says("draws", files, &draws, 0, &texts);
+    says("draws", files, &draws, 7, &texts);
     says("strict", files, &format!("{draws} --strict"), 7, &texts);
 }
 
@@ -74,7 +74,7 @@ fn a_rule_that_is_not_modelled_is_no_verdict() {
     let sacct = "JobID|State|NodeList|AllocTRES\n1|RUNNING|n1|cpu=2,license/cad=1,mem=2G,node=1\n";
     let texts = ["Cannot tell (not modelled: the resource license/cad)"];
     for command in ["what-if --lose-any host", "compact --survive host"] {
-        says("rule", [sinfo, sacct], command, 0, &texts);
+        says("rule", [sinfo, sacct], command, 7, &texts);
         let strict = format!("{command} --strict");
         says("rule", [sinfo, sacct], &strict, 7, &texts);
     }

@@ -145,7 +145,7 @@ fn no_drain_is_suggested_while_a_rule_is_not_modelled() {
     let text = kubernetes(&serde_json::json!({ "nodeName": "w", "affinity": {
         "podAntiAffinity": { "requiredDuringSchedulingIgnoredDuringExecution": [apart] } } }));
     let (status, page) = ask("tools-apart", &[("k", &text)], "compact --nodes k --drain");
-    assert_eq!(status, 0);
+    assert_eq!(status, 7);
     assert!(page.contains(">Cannot tell (not modelled: "), "{page}");
     assert!(!page.contains("kubectl drain") && !page.contains("can go:"));
 }

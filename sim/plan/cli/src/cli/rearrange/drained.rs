@@ -34,8 +34,6 @@ impl MoveRequest<'_> {
             survived: true,
             losses: None,
             unmodelled: &self.given.unmodelled,
-            wants_sample: false,
-            is_strict: false,
         };
         headline.verdict = evidence.headline(&headline.verdict);
         self.answer_drained(emptied, headline, Some(evidence.verdict()))
@@ -93,7 +91,7 @@ impl MoveRequest<'_> {
             }
             vec![line]
         };
-        self.session.answer(Answer {
+        self.session.show(Answer {
             headline,
             fits: survival != Some(Verdict::DoesNotSurvive),
             inputs: &|| self.inputs(),
@@ -104,7 +102,8 @@ impl MoveRequest<'_> {
                 lines.iter().for_each(|line| say::sentence(line));
                 print(&[emptied.moves(SHOWN_MAX)], emptied.drained.moves.len());
             },
-        })
+        })?;
+        Ok(survival.unwrap_or(Verdict::Survives).status())
     }
 
     /// Suggests a command that drains each group of machines, if the input comes from a live

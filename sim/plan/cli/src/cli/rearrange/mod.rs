@@ -47,7 +47,7 @@ pub(super) struct Rearrange {
     /// is 2 if the cluster does not survive that now, and 7 if there are too many losses to try.
     #[arg(long, value_name = "FIELD", conflicts_with = "moves")]
     survive: Option<String>,
-    /// With --survive: also exit with 7 if the input has rules that are not modelled.
+    /// Has no effect: "cannot tell" always exits with 7.
     #[arg(long, requires = "survive")]
     strict: bool,
     /// Show the moves of tasks that free the most for their cost, at most this many.

@@ -38,8 +38,6 @@ impl MoveRequest<'_> {
             survived: plan.is_some(),
             losses: plan.as_ref().and_then(|plan| plan.losses.as_ref()),
             unmodelled: &self.given.unmodelled,
-            wants_sample: false,
-            is_strict: self.arguments.rearrange.strict,
         };
         let (off, moves) = match &plan {
             Some(plan) => (plan.off.clone(), plan.moves.clone()),
@@ -73,7 +71,6 @@ impl MoveRequest<'_> {
             let command = self.arguments.command("what-if", &flags);
             headline.next = vec![Step::new("See what each loss does now", command)];
         }
-        let status = self.answer_drained(&emptied, headline, Some(evidence.verdict()))?;
-        Ok(evidence.status(status))
+        self.answer_drained(&emptied, headline, Some(evidence.verdict()))
     }
 }
