@@ -55,6 +55,10 @@ pub struct Checkpoint {
     /// The agent's previous id, kept until the agent receives a new one.
     #[serde(default)]
     pub former_id: Option<AgentId>,
+    /// Whether the last drain was to end with the agent marked gone. This outlasts the agent's id,
+    /// until it receives a new one.
+    #[serde(default)]
+    pub is_leaving: bool,
 }
 
 /// One framework's tasks and executors on this agent.

@@ -43,11 +43,15 @@ impl Checkpoint {
                 self.frameworks.retain(|_, framework| used(framework));
             }
             Write::Registered { agent_id, ballot } => {
+                if self.agent_id.is_none() {
+                    self.is_leaving = false;
+                }
                 self.agent_id = Some(agent_id.clone());
                 self.former_id = None;
                 self.ballot = self.ballot.max(*ballot);
             }
             Write::Retired => self.retire(),
+            Write::Leaving(is_leaving) => self.is_leaving = *is_leaving,
             Write::Snapshot(snapshot) => *self = Checkpoint::clone(snapshot),
             Write::OperationSettled { report, kept } => {
                 self.operations.insert(report.uuid, Arc::clone(report));
@@ -100,6 +104,7 @@ impl Checkpoint {
             used_at: self.used_at,
             is_duplicate: self.is_duplicate,
             former_id: self.agent_id.take().or(self.former_id.take()),
+            is_leaving: self.is_leaving,
             ..Checkpoint::default()
         };
     }

@@ -392,6 +392,9 @@ impl AgentNode {
     fn on_drain(&mut self, config: DrainConfig, cx: &mut Context<'_>) {
         let since = self.drain.map_or(cx.now.wall, |drain| drain.since);
         self.drain = Some(Drain { config, since });
+        if config.mark_gone != self.checkpoint.is_leaving {
+            self.persist(Write::Leaving(config.mark_gone), cx);
+        }
         let tasks = self.checkpoint.tasks();
         let live: Vec<_> = tasks
             .filter(|(_, _, task)| task.is_live())

@@ -18,6 +18,7 @@ impl AgentNode {
             used_at: self.checkpoint.used_at,
             is_duplicate: self.checkpoint.is_duplicate,
             former_id: self.checkpoint.former_id.clone(),
+            is_leaving: self.checkpoint.is_leaving,
         }
     }
 

@@ -138,6 +138,8 @@ pub enum Write {
         #[serde(default)]
         is_duplicate: bool,
     },
+    /// Sets [`Checkpoint::is_leaving`].
+    Leaving(bool),
 }
 
 /// The state that a driver finds on disk and on the host when it starts an agent.

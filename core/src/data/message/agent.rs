@@ -76,6 +76,9 @@ pub struct WorkDirReport {
     pub is_duplicate: bool,
     /// The previous id of an agent that has lost its id, for example because its host was renamed.
     pub former_id: Option<AgentId>,
+    /// Whether the host was drained in order to be marked gone. A new agent on it is deactivated.
+    #[serde(default)]
+    pub is_leaving: bool,
 }
 
 /// What an admitted agent reports when it returns to a leader.

@@ -233,7 +233,8 @@ impl AgentHistory {
             Write::KillRequested { .. }
             | Write::OperationSettled { .. }
             | Write::OperationAcknowledged { .. }
-            | Write::OfCluster { .. } => {}
+            | Write::OfCluster { .. }
+            | Write::Leaving(_) => {}
         }
     }
 

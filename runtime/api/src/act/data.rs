@@ -11,7 +11,7 @@ const NAMED: usize = 10;
 
 /// Adds the effects on the volumes of all schedulers to a preview.
 pub(crate) fn add_effects(all: &[Stored], act: &Act, preview: &mut Preview) {
-    let Act::MarkGone { agents } = act else {
+    let Some(agents) = act.gone_agents() else {
         return;
     };
     for stored in all {

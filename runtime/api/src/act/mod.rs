@@ -179,6 +179,24 @@ impl Act {
         }
     }
 
+    /// The agents that the change marks gone, at once or after their drain.
+    pub(crate) fn gone_agents(&self) -> Option<&[String]> {
+        match self {
+            Act::MarkGone { agents }
+            | Act::Drain {
+                agents,
+                mark_gone: true,
+                ..
+            }
+            | Act::StartDrain {
+                agents,
+                mark_gone: true,
+                ..
+            } => Some(agents),
+            _ => None,
+        }
+    }
+
     /// The objects that the change affects. The caller needs the change's permission on each of
     /// them.
     #[must_use]

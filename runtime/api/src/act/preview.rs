@@ -178,6 +178,10 @@ pub(crate) fn preview(act: &Act, cluster: &Cluster) -> Result<Preview, String> {
             format!("{now:?}").hash(&mut hasher);
         }
         Act::Schedule { .. } => format!("{:?}", cluster.maintenance).hash(&mut hasher),
+        // The web UI's form can add this after its preview.
+        Act::Drain { mark_gone, .. } | Act::StartDrain { mark_gone, .. } if *mark_gone => {
+            mark_gone.hash(&mut hasher);
+        }
         _ => {}
     }
     preview.expect = format!("{:016x}", hasher.finish());
@@ -384,9 +388,10 @@ fn drain(
             .push(format!("Each task has {grace} to stop."));
     }
     if mark_gone {
-        preview
-            .effects
-            .push("Then it is marked gone. Its host can join again as a new agent.".to_string());
+        let effect = "Then it is marked gone. This cannot be undone. If its host joins again, it is \
+                      a new agent, and deactivated.";
+        preview.effects.push(effect.to_string());
+        preview.typed = typed_agents(&agents);
     }
     Ok(preview)
 }
@@ -403,6 +408,13 @@ fn typed(name: &str, id: &str) -> Option<String> {
         }
         .to_string(),
     )
+}
+
+fn typed_agents(agents: &[&Agent]) -> Option<String> {
+    match agents {
+        [agent] => typed(&agent.hostname, &agent.id),
+        agents => Some(format!("{} agents", agents.len())),
+    }
 }
 
 fn mark_gone(ids: &[String], cluster: &Cluster) -> Result<Preview, String> {
@@ -423,11 +435,7 @@ fn mark_gone(ids: &[String], cluster: &Cluster) -> Result<Preview, String> {
         effects.extend(bound(agents, cluster, |one| one.api != Some(Api::Marathon)));
         effects
     })?;
-    let agents = agents_of(ids, cluster)?;
-    preview.typed = match &*agents {
-        [agent] => typed(&agent.hostname, &agent.id),
-        agents => Some(format!("{} agents", agents.len())),
-    };
+    preview.typed = typed_agents(&agents_of(ids, cluster)?);
     Ok(preview)
 }
 

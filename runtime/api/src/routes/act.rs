@@ -136,7 +136,8 @@ fn complete(context: &Context<'_>, act: &Act, preview: &mut Preview) -> Result<(
         );
         preview.effects.insert(0, warning);
     }
-    if matches!(act, Act::MarkGone { .. }) {
+    // If the change has a plan, that has these effects.
+    if act.gone_agents().is_some() && !matches!(context.request.given, Some(Given::Planned(_))) {
         act::add_effects(&stored::read(context, false)?, act, preview);
     }
     Ok(())

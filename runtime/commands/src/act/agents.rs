@@ -69,7 +69,8 @@ pub struct Drain {
     /// How long each task may take to stop [default: the task's own grace period].
     #[arg(long, value_name = "TIME", value_parser = span)]
     grace: Option<Duration>,
-    /// Mark the agents gone once they are drained. Their hosts can rejoin only as new agents.
+    /// Mark the agents gone once they are drained. Their hosts rejoin only as new agents, which
+    /// stay deactivated until `tepui reactivate`.
     #[arg(long)]
     mark_gone: bool,
     /// Wait until the agents are drained.

@@ -67,6 +67,27 @@ impl Site {
 }
 
 #[test]
+fn a_host_that_is_drained_and_marked_gone_stays_empty() {
+    let mut site = Site::start(2, &[]);
+    let db = site.database("/db");
+    let ip = site.ip(db.host);
+    let preview = site.output(&["drain", &ip, "--mark-gone", "--dry-run"]);
+    assert!(preview.contains("/db has its data there"), "{preview}");
+    assert!(preview.contains("This cannot be undone."), "{preview}");
+
+    (site.cluster).says(&["drain", &ip, "--mark-gone", "--yes", "--wait"]);
+    site.power_off(db.host);
+    site.until_rejoined(db.host, "the new agent is deactivated", |site| {
+        let agents = site.output(&["agents", "--state", "deactivated", "--json"]);
+        agents.contains("agent_id").then_some(())
+    });
+    assert_eq!(site.starts(db.host, &db.id).len(), 1);
+
+    site.cluster.says(&["reactivate", &ip, "--yes"]);
+    assert_eq!(site.until_used("/db", 2).id, db.id);
+}
+
+#[test]
 fn an_app_waits_for_its_host_also_after_mark_gone() {
     let mut site = Site::start(2, &[]);
     let db = site.database("/db");

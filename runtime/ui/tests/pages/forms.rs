@@ -192,6 +192,24 @@ fn a_window_is_added_to_the_schedule() {
 }
 
 #[test]
+fn a_drain_that_marks_gone_is_confirmed_like_marking_gone() {
+    let cluster = sample::cluster(Size::Small);
+    let form = TestRequest::get("/ui/act?do=drain&agent=d3f1-S12").answer(&cluster);
+    let post = |body: &str| {
+        let request = TestRequest::post("/ui/act", body);
+        crate::schedulers::exchange(request, &cluster, sample::reply).0
+    };
+    let again = post(&filled(&form, &[("mark_gone", "on")]));
+    let page = text(&again);
+    assert!(page.contains("This cannot be undone."), "{page}");
+    assert!(page.contains("Type <b>agent-0012</b> to confirm"), "{page}");
+    assert_eq!(post(&filled(&again, &[("mark_gone", "on")])).status, 400);
+    let confirmed = filled(&again, &[("mark_gone", "on"), ("typed", "agent-0012")]);
+    let drain = act(&cluster, &confirmed);
+    assert!(matches!(drain, Act::Drain { mark_gone, .. } if mark_gone));
+}
+
+#[test]
 fn programs_can_ask_what_would_happen() {
     let cluster = sample::cluster(Size::Small);
     let body = r#"{"do":"mark-gone","agents":["d3f1-S12"],"dry_run":true}"#;

@@ -58,7 +58,14 @@ impl Leading {
         if self.is_down(info) {
             return self.refuse_down(None, Some(peer), out);
         }
+        // A host that was drained to be marked gone must stay empty, although its agent restarts.
+        // It gets no answer, and so no tasks, until its admission and its deactivation are stored.
+        // The agent repeats its registration meanwhile, also to a later leader.
+        let is_leaving = work_dir.as_ref().is_some_and(|own| own.is_leaving);
         if let Some(id) = self.agents.registered_with(nonce).cloned() {
+            if is_leaving && !self.operator.is_deactivated(&id) {
+                return self.deactivate_new_agent(id, info, out);
+            }
             out.probe(Probe::DuplicateRegistration);
             let report = first_report(info, attempt, kept, work_dir);
             return self.on_duplicate_registration(peer, &id, report, out);
@@ -84,10 +91,20 @@ impl Leading {
         let info = Arc::new(admitted);
         self.agents.remember_nonce(&id, nonce);
         self.agents.note_version(&id, version);
-        let peer = Some(peer);
+        let peer = if is_leaving { None } else { Some(peer) };
         let kept = kept.clone();
         let pending = Pending::Admit { run, kept, peer };
         self.store(pending, Operation::AdmitAgent { info, nonce }, out);
+    }
+
+    /// Deactivates the agent `id` once its admission is stored. `sender` describes who has asked.
+    fn deactivate_new_agent(&mut self, id: AgentId, sender: &AgentInfo, out: &mut Out<'_>) {
+        let admitted = self.agents.info(&id);
+        let is_own = admitted.is_some_and(|info| info.host == sender.host);
+        if is_own && !self.agents.pending.contains(&id) {
+            let operation = Operation::DeactivateAgent { agent_id: id };
+            self.store(Pending::Mark { asked: None }, operation, out);
+        }
     }
 
     fn on_duplicate_registration(

@@ -4,7 +4,7 @@ use super::harness::*;
 use super::operator::{DONE, drain, machine, schedule};
 use crate::ids::{AgentId, OperationId};
 use crate::master::leading::{Config, Effect};
-use crate::message::agent::{OperationReport, ToAgent, ToMaster};
+use crate::message::agent::{AgentRun, OperationReport, ToAgent, ToMaster, WorkDirReport};
 use crate::message::operator::Request;
 use crate::message::scheduler::Call;
 use crate::model::{
@@ -196,4 +196,37 @@ fn a_missing_agent_that_was_just_drained_is_given_up_all_the_same() {
     next.store_all();
     next.wait(Config::default().agent_reregister_timeout);
     assert!(next.registry.unreachable().contains_key(&id));
+}
+
+#[test]
+fn a_host_that_was_drained_to_be_gone_is_deactivated_before_it_gets_an_answer() {
+    let is_answered = |harness: &mut Harness| {
+        let message = ToMaster::Register {
+            info: Arc::new(agent_info(None)),
+            run: AgentRun(2),
+            nonce: 7,
+            kept: Resources::EMPTY,
+            work_dir: Some(WorkDirReport {
+                is_leaving: true,
+                ..WorkDirReport::default()
+            }),
+            version: crate::wire::VERSION,
+        };
+        harness.agent(1, message);
+        harness.take().iter().any(|effect| match effect {
+            Effect::ToAgent { message, .. } => matches!(message, ToAgent::Registered { .. }),
+            _ => false,
+        })
+    };
+    for fails_over in [false, true] {
+        let mut harness = Harness::new(&Config::default());
+        assert!(!is_answered(&mut harness));
+        if fails_over {
+            harness = harness.fail_over();
+        }
+        assert!(!is_answered(&mut harness));
+        let id = harness.registry.registered_as(7).unwrap();
+        assert!(harness.registry.operator().marks.contains_key(id));
+        assert!(is_answered(&mut harness));
+    }
 }

@@ -62,7 +62,7 @@ impl Host {
             boot: self.boot,
             used_at: Wall(self.used_at),
             is_duplicate: self.is_duplicate,
-            former_id: None,
+            ..WorkDirReport::default()
         }
     }
 

@@ -35,6 +35,8 @@ pub struct PlanQuestion {
     act: Act,
     /// Empty unless a host is removed.
     host_agents: HostAgents,
+    /// For a drain that marks its agents gone: what happens to their volumes.
+    data_effects: Vec<String>,
 }
 
 /// An operation that the leader stores.
@@ -161,6 +163,7 @@ impl PlanQuestion {
             }
             _ => removal::of_act(&self.act, &self.host_agents, facts, &survey)?,
         };
+        plan.preview.effects.extend_from_slice(&self.data_effects);
         if let PlannedAction::Start(new) = &mut plan.action {
             new.id = id;
         }
@@ -215,8 +218,15 @@ fn question(context: &Context<'_>, act: &Act) -> Result<PlanQuestion, Stop> {
         }
         _ => HostAgents::default(),
     };
-    let act = act.clone();
-    Ok(PlanQuestion { act, host_agents })
+    let mut data = Preview::default();
+    if act.gone_agents().is_some() {
+        super::add_effects(&stored::read(context, false)?, act, &mut data);
+    }
+    Ok(PlanQuestion {
+        act: act.clone(),
+        host_agents,
+        data_effects: data.effects,
+    })
 }
 
 /// Carries out a confirmed plan.
