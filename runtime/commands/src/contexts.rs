@@ -170,7 +170,7 @@ impl Contexts {
         let Some(path) = settings.map(|directory| directory.join(FILE)) else {
             return Ok(Contexts::default());
         };
-        let text = match fs::read_to_string(&path) {
+        let text = match tepui_process::text_file::read(&path) {
             Ok(text) => text,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
                 return Ok(Contexts::default());

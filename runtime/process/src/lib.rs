@@ -10,7 +10,7 @@
 //! - [`cli`]: common flags, logging, signals and exit codes.
 //! - `zookeeper`: the leader's node in ZooKeeper, where clients of Mesos look for it.
 //! - [`verbosity`]: how much is logged.
-//! - [`json_file`]: definitions in the encodings that editors write.
+//! - [`text_file`] and [`json_file`]: files in the encodings that editors write.
 //! - [`histogram`]: durations for Prometheus.
 //! - [`mod@format`]: the version of the wire format that the process uses.
 
@@ -23,6 +23,7 @@ pub mod histogram;
 pub mod http;
 pub mod net;
 pub mod node;
+pub mod text_file;
 pub mod verbosity;
 #[cfg(feature = "zookeeper")]
 pub mod zookeeper;

@@ -249,10 +249,8 @@ impl RecoveryKey {
     /// Reads a key as people save it: in UTF-8 or UTF-16, in either case, and with any white space.
     #[must_use]
     pub fn read(bytes: &[u8]) -> Option<RecoveryKey> {
-        // The other bytes are those of a byte order mark or of a non-breaking space.
-        let visible = bytes.iter().filter(|byte| byte.is_ascii_graphic());
-        let text = String::from_iter(visible.map(|byte| char::from(byte.to_ascii_lowercase())));
-        ClusterKey::read(&text).map(RecoveryKey)
+        let text = tepui_documents::text(bytes).ok()?;
+        ClusterKey::read(&String::from_iter(text.split_whitespace())).map(RecoveryKey)
     }
 
     /// The key as 64 hexadecimal digits.

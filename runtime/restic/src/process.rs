@@ -157,8 +157,10 @@ fn private_file(directory: &Path, name: &str, text: &str) -> io::Result<PathBuf>
         .create_new(true)
         .mode(0o600)
         .open(&path)?;
+    // A stored key may begin with a byte order mark.
+    let text = tepui_documents::text(text.as_bytes()).map_err(io::Error::other)?;
     // OpenSSH refuses a key with Windows' line ends, or without the last one.
-    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+    let text = text.replace("\r\n", "\n");
     writeln!(file, "{}", text.trim_end())?;
     Ok(path)
 }

@@ -235,9 +235,10 @@ fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, SyntaxError> {
 
 /// Fails if no file with this beginning is a log.
 fn check_beginning(bytes: &[u8]) -> Result<(), ReadError> {
-    // The beginning may end inside a character.
-    let Ok(text) = decode(bytes) else {
-        return Ok(());
+    let text = match decode(bytes) {
+        // The beginning may end inside a character.
+        Err(SyntaxError::DamagedUtf16) => return Ok(()),
+        other => other?,
     };
     let (lines, _) = text.rsplit_once(['\n', '\r']).ok_or(ReadError::NoLines)?;
     match Log::parse(lines) {

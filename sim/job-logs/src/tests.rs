@@ -160,13 +160,18 @@ fn reading_stops_early_unless_the_beginning_is_a_log() {
     use std::io::{Read, repeat};
     let size = 8 << 20;
     let prose = "no log\n".repeat(size / 7).into_bytes();
-    for (bytes, wanted) in [(vec![0; size], "no line break"), (prose, "line 1 has 2 of")] {
+    for (bytes, wanted) in [
+        (vec![0; size], "zero bytes"),
+        (vec![b'1'; size], "no line break"),
+        (prose, "line 1 has 2 of"),
+    ] {
         let mut rest = bytes.as_slice();
         let error = Log::from_reader(&mut rest).unwrap_err().to_string();
         assert!(error.contains(wanted) && rest.len() > size / 2, "{error}");
     }
     let log = line(1, 0, 10, 1, 60, 1).repeat(30_000);
-    let wide = Vec::from_iter(log.encode_utf16().flat_map(u16::to_le_bytes));
+    let marked = format!("\u{feff}{log}");
+    let wide = Vec::from_iter(marked.encode_utf16().flat_map(u16::to_le_bytes));
     for bytes in [log.as_bytes(), &wide] {
         assert_eq!(Log::from_reader(bytes).unwrap().jobs.len(), 30_000);
     }

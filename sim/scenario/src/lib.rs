@@ -38,7 +38,7 @@ pub use cluster::{AgentGroup, Agents, Clocks, Cluster, Disks, Kind, Net, Release
 pub use entry::OCCURRENCES;
 pub use expect::{Always, AtMost, COUNTS, Core, Eventually, Expect, GOALS, Liveness, Within};
 pub use latency::Latency;
-pub use load::{Bad, complete, load, parse};
+pub use load::{Bad, complete, load, parse, read_text};
 pub use masters::MastersStep;
 pub use operator::{
     MaintenanceWindow, OperationOptions, OperatorStep, QuotaStep, RebalanceMove, StartFirst,

@@ -41,7 +41,7 @@ impl std::error::Error for Bad {}
 /// When the file cannot be read or is not a valid scenario.
 pub fn load(path: &Path) -> Result<Scenario, Bad> {
     let file = path.display().to_string();
-    let text = read(path).map_err(|error| Bad {
+    let text = read_text(path).map_err(|error| Bad {
         file: file.clone(),
         line: None,
         message: format!("cannot be read: {error}"),
@@ -59,7 +59,11 @@ pub fn load(path: &Path) -> Result<Scenario, Bad> {
     parse(&file, &text)
 }
 
-fn read(path: &Path) -> io::Result<String> {
+/// Reads the text of a scenario, without parsing it.
+///
+/// # Errors
+/// If the file is unreadable, too large, or not text.
+pub fn read_text(path: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
     // Limit the read itself, because the length of a pipe or a device is not known in advance.
     File::open(path)?
@@ -71,14 +75,13 @@ fn read(path: &Path) -> io::Result<String> {
             "it is over the limit of {most} MiB"
         )));
     }
-    String::from_utf8(bytes).map_err(|_| io::Error::other("it is not UTF-8: save it as UTF-8"))
+    tepui_documents::into_text(bytes).map_err(io::Error::other)
 }
 
 /// Whether the scenario sets nothing but a seed. Every key has a default, so such a scenario would
 /// pass without testing anything.
 fn is_empty(text: &str) -> bool {
     let lines = text
-        .trim_start_matches('\u{feff}')
         .split(['\n', '\r'])
         .filter(|line| !line.starts_with("seed:"));
     let mut words = lines.flat_map(|line| line.split('#').take(1).flat_map(str::split_whitespace));
@@ -326,7 +329,7 @@ mod tests {
     fn a_file_without_keys_is_refused() {
         for text in [
             "",
-            "\u{feff}\r\n",
+            "\r\n",
             "# cluster: {}\n---\n",
             "--- {} # later",
             "null",

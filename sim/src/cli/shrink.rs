@@ -27,7 +27,7 @@ pub(super) fn shrink(
             "{file} is read twice: save the scenario in a regular file"
         ));
     }
-    let text = std::fs::read_to_string(&arguments.file).map_err(|e| format!("{file}: {e}"))?;
+    let text = tepui_scenario::read_text(&arguments.file).map_err(|e| format!("{file}: {e}"))?;
     let seed = arguments.seed.or(plan.scenario.seed).unwrap_or(SEED);
     let interrupted = Arc::new(AtomicBool::new(false));
     watch_interrupts(Arc::clone(&interrupted));

@@ -1,6 +1,6 @@
 //! The error type of the JSON reader and the YAML reader.
 
-/// Why a file is not valid JSON or YAML.
+/// Why a file is not valid text, JSON or YAML.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SyntaxError {
     /// The file is in an encoding such as Latin-1.
@@ -9,12 +9,15 @@ pub enum SyntaxError {
         /// The first invalid line, counting from 1.
         line: usize,
     },
-    /// The file starts like UTF-16 or UTF-32, but is damaged.
-    #[error("it is not valid UTF-{bits}: save the text as UTF-8")]
-    NotUnicode {
-        /// The encoding's width in bits: 16 or 32.
-        bits: usize,
-    },
+    /// The file has the byte order mark of UTF-16, but is damaged.
+    #[error("it is not valid UTF-16: save the text as UTF-8")]
+    DamagedUtf16,
+    /// The file is in an unsupported encoding of Unicode, or is binary.
+    #[error(
+        "it contains zero bytes, so it is UTF-32, UTF-16 without a byte order mark, or not text: \
+         save the text as UTF-8"
+    )]
+    ZeroBytes,
     /// The JSON parser has rejected the file.
     #[error("{message}{}", cause.map(|cause| format!(": {cause}")).unwrap_or_default())]
     Json {

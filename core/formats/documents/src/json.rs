@@ -1,11 +1,7 @@
 //! Reads JSON that a person has written with an editor.
-//!
-//! As in Jackson, which Marathon and Chronos use, the text may be UTF-8, UTF-16 or UTF-32, with or
-//! without a byte order mark.
 
-use crate::SyntaxError;
+use crate::{SyntaxError, text};
 use serde_json::Value;
-use std::borrow::Cow;
 
 /// Reads one JSON value.
 ///
@@ -47,49 +43,6 @@ fn first_line(text: &str) -> Option<&str> {
     lines.find(|line| !line.is_empty() && !line.starts_with('#'))
 }
 
-/// The text of a file, without a byte order mark.
-///
-/// # Errors
-/// If the file is not valid UTF-8, UTF-16 or UTF-32.
-pub fn text(bytes: &[u8]) -> Result<Cow<'_, str>, SyntaxError> {
-    Ok(match decode(bytes)? {
-        Cow::Borrowed(text) => text.trim_prefix('\u{feff}').into(),
-        Cow::Owned(text) => text.trim_prefix('\u{feff}').to_owned().into(),
-    })
-}
-
-fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, SyntaxError> {
-    // JSON begins with an ASCII character, so the positions of the zero bytes at the start reveal
-    // the encoding.
-    let (width, is_big_endian) = match bytes {
-        [0, 0, _, _, ..] => (4, true),
-        [0xff, 0xfe, 0, 0, ..] | [_, 0, 0, 0, ..] => (4, false),
-        [0xfe, 0xff, ..] | [0, _, ..] => (2, true),
-        [0xff, 0xfe, ..] | [_, 0, ..] => (2, false),
-        _ => {
-            return str::from_utf8(bytes).map(Cow::Borrowed).map_err(|error| {
-                let line = bytes[..error.valid_up_to()].split(|byte| *byte == b'\n');
-                SyntaxError::NotUtf8 { line: line.count() }
-            });
-        }
-    };
-    let append = |number: u32, byte: &u8| number << 8 | u32::from(*byte);
-    let units = bytes.chunks(width).map(|unit| match is_big_endian {
-        true => unit.iter().fold(0, append),
-        false => unit.iter().rfold(0, append),
-    });
-    let text: Option<String> = match width {
-        2 => char::decode_utf16(units.map(|unit| unit as u16))
-            .map(Result::ok)
-            .collect(),
-        _ => units.map(char::from_u32).collect(),
-    };
-    match text {
-        Some(text) if bytes.len().is_multiple_of(width) => Ok(Cow::Owned(text)),
-        _ => Err(SyntaxError::NotUnicode { bits: width * 8 }),
-    }
-}
-
 /// Returns the probable cause of `error`, if it is a common mistake that the parser's own message
 /// does not explain.
 fn cause(text: &str, error: &serde_json::Error) -> Option<&'static str> {
@@ -126,24 +79,6 @@ fn cause(text: &str, error: &serde_json::Error) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::parse;
-    use serde_json::json;
-
-    #[test]
-    fn every_encoding_is_read_with_and_without_its_mark() {
-        for text in ["{\"a\": \"ü𝄞\"}", "\u{feff}{\"a\": \"ü𝄞\"}"] {
-            let wide = || text.chars().map(u32::from);
-            let encodings: [Vec<u8>; 5] = [
-                text.into(),
-                text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-                text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
-                wide().flat_map(u32::to_le_bytes).collect(),
-                wide().flat_map(u32::to_be_bytes).collect(),
-            ];
-            for bytes in encodings {
-                assert_eq!(parse(&bytes), Ok(json!({ "a": "ü𝄞" })), "{bytes:?}");
-            }
-        }
-    }
 
     #[test]
     fn an_error_names_the_cause() {

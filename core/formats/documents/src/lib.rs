@@ -11,13 +11,14 @@ pub mod located;
 mod quoted;
 #[cfg(test)]
 mod reference;
+mod text;
 mod unknown_keys;
 mod yaml;
 
 pub use error::SyntaxError;
-pub use json::text;
 pub use keys::{DEFINITION_KINDS, JOB_STATUS_KEYS, Kind, REDUNDANT_APP_KEYS, definition_schema};
 pub use lines::Lines;
+pub use text::{into_text, text};
 pub use unknown_keys::{UnknownKey, find_unknown_keys, unknown_keys};
 pub use yaml::read_yaml;
 

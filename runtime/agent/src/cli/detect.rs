@@ -9,6 +9,7 @@ use tepui_isolation::cgroup::Bounds;
 use tepui_mesos::convert::resources;
 use tepui_mesos::{json, v1};
 use tepui_process::cli::Failure;
+use tepui_process::text_file;
 
 /// How much memory is reserved for the host itself, as in Mesos. A host with less than 2 GiB
 /// reserves half of its memory instead.
@@ -72,7 +73,7 @@ pub fn resources(
 /// Reads a list of resources. Also returns their names, including those of empty ones.
 fn read(text: &str, default_role: &Role) -> Result<(Resources, Vec<String>), String> {
     let text = match text.trim().strip_prefix("file://") {
-        Some(path) => fs::read_to_string(path).map_err(|error| format!("{path}: {error}"))?,
+        Some(path) => text_file::read(path).map_err(|error| format!("{path}: {error}"))?,
         None => text.to_owned(),
     };
     if !text.trim_start().starts_with('[') {

@@ -6,7 +6,6 @@ use crate::container::roots::image_name;
 use clap::Args;
 use serde::Deserialize;
 use serde_json::Value;
-use std::fs;
 use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
@@ -117,7 +116,7 @@ impl FromStr for ImageGc {
 
     fn from_str(text: &str) -> Result<ImageGc, InvalidImageGc> {
         let read = |path: &str| {
-            fs::read_to_string(path).map_err(|error| InvalidImageGc::Read {
+            tepui_process::text_file::read(path).map_err(|error| InvalidImageGc::Read {
                 path: path.to_owned(),
                 error,
             })
@@ -223,7 +222,7 @@ mod tests {
         assert_eq!(parsed.rule.interval, Duration::from_secs(3600));
         assert_eq!(parsed.kept, ["nginx"]);
         let file = tempfile::NamedTempFile::new().unwrap();
-        fs::write(file.path(), config).unwrap();
+        std::fs::write(file.path(), config).unwrap();
         let path = file.path().display();
         for address in [format!("file://{path}"), path.to_string()] {
             assert_eq!(address.parse::<ImageGc>().unwrap().kept, parsed.kept);

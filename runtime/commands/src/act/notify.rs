@@ -258,10 +258,12 @@ fn address(argument: String) -> Result<String, Failure> {
     if argument != "-" {
         return Ok(argument);
     }
-    let mut text = String::new();
-    let read = io::stdin().take(INPUT_BYTES_MAX).read_to_string(&mut text);
-    read.map_err(|error| Failure::usage(format!("cannot read standard input: {error}")))?;
-    Ok(text.trim_start_matches('\u{feff}').trim().into())
+    let unreadable = |why: String| Failure::usage(format!("cannot read standard input: {why}"));
+    let mut bytes = Vec::new();
+    let read = io::stdin().take(INPUT_BYTES_MAX).read_to_end(&mut bytes);
+    read.map_err(|error| unreadable(error.to_string()))?;
+    let text = tepui_documents::text(&bytes).map_err(|error| unreadable(error.to_string()))?;
+    Ok(text.trim().into())
 }
 
 fn format_of(url: &str, given: Option<Form>) -> Result<Format, Failure> {

@@ -78,7 +78,7 @@ impl Own {
         };
         let read = |path: &PathBuf| {
             let failed = |error| Failure::usage(format!("{}: {error}", path.display()));
-            std::fs::read_to_string(path).map_err(failed)
+            tepui_process::text_file::read(path).map_err(failed)
         };
         let certificate = read(certificate)?;
         let key = read(key)?;

@@ -38,6 +38,9 @@ pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of bytes read from a token or password file.
 const SECRET_BYTES_MAX: u64 = 1024;
 
+/// How much is read of a file whose first line is a password or a token.
+const FILE_BYTES_MAX: u64 = 64 << 10;
+
 /// The maximum length shown of a server's refusal message, in columns.
 const REFUSAL_MAX: usize = 600;
 
@@ -151,21 +154,17 @@ pub(crate) fn first_line(
 ) -> Result<String, Failure> {
     let unreadable = |why: &dyn Display| Failure::usage(format!("cannot read {origin}: {why}"));
     let mut bytes = Vec::new();
-    // Read two more bytes, for the end of the longest line.
-    let read = source.and_then(|source| source.take(SECRET_BYTES_MAX + 2).read_to_end(&mut bytes));
+    let read = source.and_then(|source| source.take(FILE_BYTES_MAX).read_to_end(&mut bytes));
     read.map_err(|error| unreadable(&error))?;
-    let mut line = &bytes[..];
-    if let Some(end) = line.iter().position(|byte| *byte == b'\n') {
-        line = line[..end].strip_suffix(b"\r").unwrap_or(&line[..end]);
-    }
+    let text = tepui_documents::text(&bytes).map_err(|error| unreadable(&error))?;
+    let line = text.lines().next().unwrap_or_default();
     if line.len() as u64 > SECRET_BYTES_MAX {
         return Err(Failure::usage(format!(
             "{origin}: the first line is too long. A password or token has at most \
              {SECRET_BYTES_MAX} bytes"
         )));
     }
-    let text = str::from_utf8(line).map_err(|error| unreadable(&error))?;
-    Ok(text.to_owned())
+    Ok(line.to_owned())
 }
 
 /// Parses a principal's token. `origin` says where it came from, for error messages.

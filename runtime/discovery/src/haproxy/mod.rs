@@ -501,5 +501,5 @@ fn read_template(path: &Path) -> std::io::Result<String> {
     if bytes.len() as u64 > TEMPLATE_BYTES_MAX {
         return Err(Error::other("it is over the limit of 1 MiB"));
     }
-    String::from_utf8(bytes).map_err(Error::other)
+    tepui_documents::into_text(bytes).map_err(Error::other)
 }

@@ -71,14 +71,13 @@ fn read(path: &Path) -> Contents {
         if file.take(BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > BYTES_MAX {
             return Err(io::Error::other(format!("it has over {BYTES_MAX} bytes")));
         }
-        String::from_utf8(bytes).map_err(|_| io::Error::other("it is not UTF-8"))
+        tepui_documents::into_text(bytes).map_err(io::Error::other)
     };
     text().map_err(|error| error.to_string())
 }
 
 fn parse(text: &str) -> Whitelist {
-    // Strip the byte order mark and the carriage returns that editors on Windows write.
-    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+    let lines = text.lines().map(str::trim);
     Arc::new(
         lines
             .filter(|line| !line.is_empty())
@@ -141,7 +140,7 @@ mod tests {
         let path = |flag: &'static str| path_of(OsStr::new(flag)).and_then(Path::to_str);
         assert_eq!(["", "*"].map(path), [None; 2]);
         assert_eq!(["/a", "file:///a"].map(path), [Some("/a"); 2]);
-        assert!(parse("\u{feff}a\r\n\r\n b \nc").iter().eq(["a", "b", "c"]));
+        assert!(parse("a\r\n\r\n b \nc").iter().eq(["a", "b", "c"]));
     }
 
     #[test]
@@ -160,7 +159,9 @@ mod tests {
         rustix::fs::mkfifoat(rustix::fs::CWD, &pipe, Mode::RUSR).unwrap();
         assert!(read(&pipe).unwrap_err().contains("regular"));
         std::fs::write(&file, b"\xff\xfea\0").unwrap();
-        assert!(read(&file).unwrap_err().contains("UTF-8"));
+        assert_eq!(read(&file).unwrap(), "a");
+        std::fs::write(&file, b"a\0").unwrap();
+        assert!(read(&file).unwrap_err().contains("UTF-16 without"));
         File::create(&file).unwrap().set_len(BYTES_MAX + 1).unwrap();
         assert!(read(&file).unwrap_err().contains("over 4194304 bytes"));
     }

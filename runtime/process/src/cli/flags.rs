@@ -35,7 +35,7 @@ pub enum DomainError {
 /// If the file is unreadable or the value is not a domain.
 pub fn domain(text: &str) -> Result<Domain, DomainError> {
     let held = match text.strip_prefix("file://") {
-        Some(path) => std::fs::read_to_string(path).map_err(|error| DomainError::Read {
+        Some(path) => crate::text_file::read(path).map_err(|error| DomainError::Read {
             path: path.to_owned(),
             error,
         })?,

@@ -152,9 +152,8 @@ fn content(place: &str) -> Result<Vec<u8>, String> {
 /// Parses a Mesos credentials file into the secret of each principal. The file is either JSON, or
 /// in the older format with `PRINCIPAL SECRET` on each line.
 fn secrets(bytes: &[u8]) -> Result<BTreeMap<String, String>, String> {
-    // This skips byte order marks, and the zero bytes of UTF-16 and UTF-32.
-    let first = bytes.iter().find(|byte| byte.is_ascii_graphic());
-    if matches!(first, Some(b'{' | b'[')) {
+    let text = tepui_documents::text(bytes).map_err(|error| error.to_string())?;
+    if text.trim_start().starts_with(['{', '[']) {
         let file = json_file::parse(bytes).map_err(|error| error.to_string())?;
         let list = file
             .get("credentials")
@@ -168,8 +167,7 @@ fn secrets(bytes: &[u8]) -> Result<BTreeMap<String, String>, String> {
         };
         return repeated(list).iter().zip(1..).map(pair).collect();
     }
-    let text = str::from_utf8(bytes).map_err(|_| "save the file as UTF-8")?;
-    let lines = text.trim_start_matches('\u{feff}').lines().zip(1..);
+    let lines = text.lines().zip(1..);
     let pair = |(line, number): (&str, u32)| match *line.split_whitespace().collect::<Vec<_>>() {
         [name, secret] => Ok((name.to_owned(), secret.to_owned())),
         _ => Err(format!("line {number} must be PRINCIPAL SECRET")),
@@ -191,6 +189,7 @@ mod tests {
         }
         for (file, text) in [
             ("ana hush more", "line 1"),
+            ("a\0 \0h\0", "UTF-16 without a byte order mark"),
             (r#"{"principal": "ana", "secret": "hush"}"#, "credentials"),
             (r#"{"credentials": [{"secret": "hush"}]}"#, "entry 1"),
             (r#"{"credentials": [{"secret": 'hush'}]}"#, "quotation"),

@@ -213,7 +213,7 @@ impl SecurityFlags {
 }
 
 fn read(path: &Path) -> Result<String, String> {
-    let text = std::fs::read_to_string(path);
+    let text = crate::text_file::read(path);
     text.map_err(|error| format!("--token_file={}: {error}", path.display()))
 }
 

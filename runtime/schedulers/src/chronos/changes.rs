@@ -206,7 +206,7 @@ pub(crate) fn parse(body: &[u8]) -> Result<Value, String> {
 /// constraints contain patterns.
 pub fn effort(body: &[u8]) -> usize {
     const SEARCHED_MAX: usize = 1 << 20;
-    // Look for the constraint operator LIKE. A zero byte suggests UTF-16 or UTF-32, in which the
+    // Look for the constraint operator LIKE. A zero byte suggests UTF-16, in which the
     // search would miss the word, so assume that it is present.
     let may_be_like = |word: &[u8]| word.eq_ignore_ascii_case(b"LIKE") || word[0] == 0;
     match body.len() > SEARCHED_MAX || body.windows(4).any(may_be_like) {

@@ -9,6 +9,7 @@ use std::fmt::Write;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use tepui_process::cli::Failure;
+use tepui_process::text_file;
 use toml::{Spanned, Value};
 
 /// The name of the host's configuration file in the work directory.
@@ -109,11 +110,8 @@ impl NodeConfig {
     pub(super) fn read(directory: &Path) -> Result<Option<NodeConfig>, Failure> {
         let path = directory.join(FILE);
         let failed = |why: String| Failure::usage(format!("{}{why}", path.display()));
-        match std::fs::read(&path) {
-            Ok(bytes) => decoded(&bytes)
-                .and_then(NodeConfig::parse)
-                .map(Some)
-                .map_err(failed),
+        match text_file::read(&path) {
+            Ok(text) => NodeConfig::parse(&text).map(Some).map_err(failed),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(failed(format!(": {error}"))),
         }
@@ -205,21 +203,16 @@ impl NodeConfig {
 }
 
 /// Formats an error as `:LINE: why`, for the caller to append to the file's name.
-fn at(text: impl AsRef<[u8]>, offset: usize, why: &str) -> String {
-    let before = text.as_ref().iter().take(offset);
-    let line = before.filter(|byte| **byte == b'\n').count() + 1;
+fn at(text: &str, offset: usize, why: &str) -> String {
+    let before = text.bytes().take(offset);
+    let line = before.filter(|byte| *byte == b'\n').count() + 1;
     format!(":{line}: {why}")
-}
-
-pub(super) fn decoded(bytes: &[u8]) -> Result<&str, String> {
-    let why = "this is not UTF-8: save the file with that encoding";
-    str::from_utf8(bytes).map_err(|error| at(bytes, error.valid_up_to(), why))
 }
 
 /// Adds the file and the line to the failure of a component, if the failure mentions a flag that
 /// `file` sets. Many values are checked only by the component itself.
 pub(super) fn located(file: &Path, component: &str, mut failure: Failure) -> Failure {
-    let text = std::fs::read_to_string(file).unwrap_or_default();
+    let text = text_file::read(file).unwrap_or_default();
     if let Some(offset) = blamed(&text, component, &failure.message) {
         failure.message = format!("{}{}", file.display(), at(&text, offset, &failure.message));
     }
@@ -440,7 +433,6 @@ http_port = 4400
         assert_eq!(line("agent", "see --master, or --port.").unwrap(), ":7: ");
         assert_eq!(line("master", "choose another --ip").unwrap(), ":1: ");
         assert_eq!(line("master", "--resources"), None);
-        assert!(decoded(b"\n# gr\xfcn").unwrap_err().starts_with(":2: "));
     }
 
     #[test]

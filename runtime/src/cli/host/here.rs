@@ -44,9 +44,9 @@ pub(super) fn first_service(host: Host) -> Result<ExitCode, Failure> {
 /// Runs `dns` or `haproxy` with the flags in its file. The host need not be in the cluster.
 pub(super) fn discovery(name: &str) -> Result<ExitCode, Failure> {
     let path = format!("/etc/tepui/{name}.toml");
-    let bytes = std::fs::read(&path).map_err(|error| format!(": {error}"));
-    let settings = bytes
-        .and_then(|bytes| parse(name, config::decoded(&bytes)?))
+    let text = tepui_process::text_file::read(&path).map_err(|error| format!(": {error}"));
+    let settings = text
+        .and_then(|text| parse(name, &text))
         .map_err(|why| Failure::usage(format!("{path}{why}")))?;
     run(name, &settings, Path::new(&path))
 }

@@ -367,5 +367,5 @@ pub(super) fn open(directory: &Path) -> Result<(WorkDirLock, Option<NodeConfig>)
 /// Reads the file that `flag` refers to.
 pub(super) fn read(flag: &str, path: &Path) -> Result<String, Failure> {
     let failed = |error| Failure::usage(format!("--{flag}={}: {error}", path.display()));
-    fs::read_to_string(path).map_err(failed)
+    tepui_process::text_file::read(path).map_err(failed)
 }

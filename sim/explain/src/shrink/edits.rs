@@ -300,12 +300,11 @@ pub(super) fn inline_files(scenario: &mut Value, directory: &Path) -> Result<(),
         };
         let mut all = Vec::new();
         for path in files.iter().filter_map(Value::as_str) {
-            let text = std::fs::read_to_string(directory.join(path)).map_err(|e| e.to_string());
-            let read = |text: String| {
-                let text = text.trim_start_matches('\u{feff}');
-                serde_json::from_str(text).map_err(|error| error.to_string())
+            let bytes = std::fs::read(directory.join(path)).map_err(|error| error.to_string());
+            let parse = |bytes: Vec<u8>| {
+                tepui_documents::json::parse(&bytes).map_err(|error| error.to_string())
             };
-            match text.and_then(read) {
+            match bytes.and_then(parse) {
                 Ok(Value::Array(list)) => all.extend(list),
                 Ok(one) => all.push(one),
                 Err(error) => result = Err(format!("{path}: {error}")),

@@ -147,7 +147,7 @@ impl Document {
     /// The whole text, without a byte order mark.
     #[must_use]
     pub fn text(&self) -> &str {
-        self.text.trim_start_matches('\u{feff}')
+        &self.text
     }
 
     /// The document's name and text, in the form that the readers of lists take as input.

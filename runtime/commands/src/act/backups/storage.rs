@@ -33,11 +33,13 @@ fn about(path: &Path, why: impl std::fmt::Display) -> InvalidStorage {
     InvalidStorage(format!("{}: {why}", path.display()))
 }
 
-fn read(path: &Path) -> Result<Vec<u8>, InvalidStorage> {
+fn read(path: &Path) -> Result<String, InvalidStorage> {
     let mut bytes = Vec::new();
     let file = File::open(path).map_err(|error| about(path, error))?;
     match file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes) {
-        Ok(length) if length as u64 <= FILE_BYTES_MAX => Ok(bytes),
+        Ok(length) if length as u64 <= FILE_BYTES_MAX => {
+            tepui_documents::into_text(bytes).map_err(|why| about(path, why))
+        }
         Ok(_) => Err(about(
             path,
             "it exceeds 200 KiB: give only what this server needs",
@@ -47,9 +49,7 @@ fn read(path: &Path) -> Result<Vec<u8>, InvalidStorage> {
 }
 
 fn read_text(path: Option<&PathBuf>) -> Result<Option<String>, InvalidStorage> {
-    let text =
-        |path: &PathBuf| String::from_utf8(read(path)?).map_err(|_| about(path, "it is not UTF-8"));
-    path.map(text).transpose()
+    path.map(|path| read(path)).transpose()
 }
 
 impl StorageFlags {
@@ -90,7 +90,7 @@ impl StorageFlags {
 /// # Errors
 /// If it cannot be read, or contains anything else.
 pub fn read_recovery_key(path: &Path) -> Result<RecoveryKey, InvalidStorage> {
-    RecoveryKey::read(&read(path)?).ok_or_else(|| {
+    RecoveryKey::read(read(path)?.as_bytes()).ok_or_else(|| {
         about(
             path,
             "it is no recovery key, which has 64 hexadecimal digits",

@@ -9,8 +9,6 @@ use crate::session::Session;
 use crate::text::plain;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
-use std::fs::File;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 use tepui_api::schedulers::network::Account;
 
@@ -107,12 +105,8 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
 
 fn read_roots(path: &Path) -> Result<String, Failure> {
     let invalid = |why: &str| Failure::usage(format!("--ca-file {}: {why}", path.display()));
-    let mut text = String::new();
-    let read = File::open(path).and_then(|file| {
-        let mut limited = file.take(CA_FILE_BYTES_MAX + 1);
-        limited.read_to_string(&mut text)
-    });
-    if read.map_err(|error| invalid(&error.to_string()))? as u64 > CA_FILE_BYTES_MAX {
+    let text = tepui_process::text_file::read(path).map_err(|why| invalid(&why.to_string()))?;
+    if text.len() as u64 > CA_FILE_BYTES_MAX {
         return Err(invalid("it exceeds 256 KiB: give only the CA's root"));
     }
     if text.contains("PRIVATE KEY") {

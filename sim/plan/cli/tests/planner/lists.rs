@@ -223,7 +223,7 @@ fn a_list_that_may_be_misread_is_refused_with_the_cause() {
             "Host,CPU,RAM\n,MHz,GB\na,8000,32",
             "line 2: the unit 'MHz' of CPU",
         ),
-        ("h\0o\0s\0t\0", "not UTF-8"),
+        ("h\0o\0s\0t\0", "UTF-16 without a byte order mark"),
         (&formula, "line 2: Rack is (a formula without"),
         (&",".repeat(2 << 20), "limit of 1 MiB"),
     ] {

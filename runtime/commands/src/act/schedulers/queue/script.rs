@@ -4,6 +4,7 @@ use crate::failure::Failure;
 use crate::session::Session;
 use std::io::Read;
 use std::path::Path;
+use tepui_documents::SyntaxError;
 
 /// Linux limits each variable to 128 KiB.
 const BYTES_MAX: usize = 120 << 10;
@@ -45,9 +46,9 @@ fn decode(bytes: &[u8]) -> Result<String, String> {
         return Err(too_large());
     }
     let script = match tepui_documents::text(bytes) {
-        Ok(text) if !text.contains('\0') => with_unix_endings(&text),
-        Err(error) if !bytes.contains(&0) => return Err(error.to_string()),
-        _ => return Err(format!("a script must be text. {NOT_A_SCRIPT}")),
+        Ok(text) => with_unix_endings(&text),
+        Err(error @ SyntaxError::ZeroBytes) => return Err(format!("{error}. {NOT_A_SCRIPT}")),
+        Err(error) => return Err(error.to_string()),
     };
     // UTF-16 can grow when it is decoded.
     if script.len() > BYTES_MAX {
@@ -94,7 +95,7 @@ mod tests {
     fn a_refusal_names_its_cause() {
         let why = |bytes: &[u8]| decode(bytes).unwrap_err();
         assert!(why(b"true\necho gr\xfc\n").contains("line 2 is not UTF-8"));
-        assert!(why(b"\x7fELF\x02\x01\x01\0\xff").contains("must be text"));
+        assert!(why(b"\x7fELF\x02\x01\x01\0\xff").contains(NOT_A_SCRIPT));
         assert!(why(b"\xef\xbb\xbf\r\n").contains("is empty"));
         assert!(why(&vec![b'#'; BYTES_MAX + 1]).contains("at most 120 KiB"));
     }

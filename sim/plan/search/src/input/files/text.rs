@@ -91,39 +91,13 @@ pub fn read_text(path: &Path) -> Result<String, PlanError> {
     decode(&path.display().to_string(), bytes)
 }
 
-/// Decodes UTF-8, or UTF-16 with a byte order mark, and drops that mark.
+/// Decodes the contents of the file `name`.
 ///
 /// # Errors
-/// If the bytes are neither.
-pub fn decode(name: &str, mut bytes: Vec<u8>) -> Result<String, PlanError> {
-    let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units = rest.as_chunks().0.iter().copied().map(unit);
-        let mut text = String::new();
-        text.try_reserve(rest.len() / 2).ok()?;
-        for letter in char::decode_utf16(units) {
-            text.push(letter.ok()?);
-        }
-        (rest.len().is_multiple_of(2) && !text.starts_with('\0')).then_some(text)
-    };
-    let text = match &bytes[..] {
-        [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
-        // A zero in the first two bytes suggests UTF-16 without a byte order mark. Reject it here,
-        // because it would pass as valid UTF-8.
-        [0, ..] | [_, 0, ..] => None,
-        _ => {
-            bytes.drain(
-                ..if bytes.starts_with(b"\xef\xbb\xbf") {
-                    3
-                } else {
-                    0
-                },
-            );
-            String::from_utf8(bytes).ok()
-        }
-    };
-    let why = "this is not UTF-8: save it as 'CSV UTF-8', or convert it with iconv";
-    let text = text.ok_or_else(|| PlanError::Mismatch(format!("{name}: {why}")))?;
+/// If the bytes are not text.
+pub fn decode(name: &str, bytes: Vec<u8>) -> Result<String, PlanError> {
+    let text = tepui_documents::into_text(bytes)
+        .map_err(|why| PlanError::Mismatch(format!("{name}: {why}")))?;
     // Excel's "CSV (Macintosh)" ends lines with a carriage return alone.
     Ok(if text.contains('\n') || !text.contains('\r') {
         text
