@@ -9,16 +9,16 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::Response;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use pem::Pem;
 use serde::Serialize;
 use serde_json::json;
 use std::collections::BTreeMap;
 use tepui_core::access::{Rights, covers};
+use tepui_documents::SyntaxError;
 use tepui_process::access::Caller;
 use tepui_process::http::refusal::IntoAnswer;
 use tepui_process::http::reply::{self, text};
-use tepui_security::certificates::to_pem;
+use tepui_security::certificates::{pem_block, to_pem};
 use tepui_security::seal::secret_context;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
@@ -107,33 +107,19 @@ fn read(value: &[u8]) -> Result<Certificate, &'static str> {
     if value.len() > VALUE_BYTES_MAX {
         return Err("it has more than 64 KiB");
     }
-    // This drops byte order marks, line breaks of any kind, and the zero bytes of UTF-16 text.
-    let plain: String = value
-        .iter()
-        .filter(|byte| byte.is_ascii_graphic())
-        .map(|byte| char::from(*byte))
-        .collect();
+    let blocks = blocks(value)?;
     let mut chain = Vec::new();
     let mut keys = Vec::new();
-    for block in plain.split("-----BEGIN").skip(1) {
-        let damaged = "one of its PEM blocks is damaged";
-        let (label, rest) = block.split_once("-----").ok_or(damaged)?;
-        let (body, _) = rest.split_once("-----END").ok_or(damaged)?;
-        if label == "ENCRYPTEDPRIVATEKEY" || body.starts_with("Proc-Type:") {
-            return Err("its key has a password: remove it with `openssl pkey -in KEY`");
-        }
-        let der = || STANDARD.decode(body).map_err(|_| damaged);
-        match label {
-            "CERTIFICATE" => chain.push(der()?),
-            "PRIVATEKEY" => keys.push(("PRIVATE KEY", der()?)),
-            "RSAPRIVATEKEY" => keys.push(("RSA PRIVATE KEY", der()?)),
-            "ECPRIVATEKEY" => keys.push(("EC PRIVATE KEY", der()?)),
+    for block in &blocks {
+        match block.tag() {
+            "CERTIFICATE" => chain.push(block.contents()),
+            "PRIVATE KEY" | "RSA PRIVATE KEY" | "EC PRIVATE KEY" => keys.push(block),
             // Ignore all other PEM blocks, such as the parameters that `openssl ecparam` writes
             // before the key.
             _ => {}
         }
     }
-    let [(label, key)] = &keys[..] else {
+    let [key] = keys[..] else {
         return Err("it must contain one private key and its certificate, both as PEM");
     };
     let parsed: Result<Vec<_>, _> = chain
@@ -157,11 +143,30 @@ fn read(value: &[u8]) -> Result<Certificate, &'static str> {
     let mut ordered = Vec::from_iter(&chain);
     ordered[..=first].reverse();
     Ok(Certificate {
-        pem: to_pem(&ordered) + &to_pem(&[key]).replace(" CERTIFICATE-", &format!(" {label}-")),
+        pem: to_pem(&ordered) + &pem_block(key.tag(), key.contents()),
         names: names(own),
         from: own.validity().not_before.timestamp(),
         until: own.validity().not_after.timestamp(),
     })
+}
+
+fn blocks(value: &[u8]) -> Result<Vec<Pem>, &'static str> {
+    let text = match tepui_documents::text(value) {
+        Ok(text) => text,
+        // `openssl pkcs12` writes names between the blocks, in any encoding.
+        Err(SyntaxError::NotUtf8 { .. }) => String::from_utf8_lossy(value),
+        Err(_) => return Err("it is UTF-32, or damaged or unmarked UTF-16: save it as UTF-8"),
+    };
+    if text.contains("BEGIN ENCRYPTED PRIVATE KEY") || text.contains("Proc-Type:") {
+        return Err("its key has a password: remove it with `openssl pkey -in KEY`");
+    }
+    // Pasted text often has blank lines, which the parser would take for the end of headers.
+    let text = Vec::from_iter(text.split_whitespace()).join(" ");
+    match pem::parse_many(&text) {
+        // The parser ignores a last block that is cut off.
+        Ok(blocks) if blocks.len() == text.matches("-----BEGIN").count() => Ok(blocks),
+        _ => Err("one of its PEM blocks is damaged"),
+    }
 }
 
 fn names(certificate: &X509Certificate<'_>) -> Vec<String> {
@@ -211,8 +216,15 @@ mod tests {
             format!("\u{feff}{key}\u{feff}{own}{top}").replace('\n', "\r\n"),
             [&own, &top, &key].map(|part| part.trim_end()).concat(),
             format!("Bag Attributes\n  password: x\n{usual}\n\n"),
+            usual.replace('\n', "\n\n"),
+            usual.replace('\n', "\u{a0}"),
         ];
-        for value in texts.map(String::into_bytes).into_iter().chain([wide]) {
+        let latin_1 = [&b"friendlyName: gr\xfcn\n"[..], usual.as_bytes()].concat();
+        for value in texts
+            .map(String::into_bytes)
+            .into_iter()
+            .chain([wide, latin_1])
+        {
             let certificate = read(&value).unwrap();
             assert_eq!(certificate.pem, usual);
             assert_eq!(certificate.names, ["*.shop.example"]);
@@ -228,6 +240,7 @@ mod tests {
             (own.clone(), "one private key"),
             (format!("{own}{key}{key}"), "one private key"),
             (key.clone(), "no certificate"),
+            (String::from("-\0-\0"), "unmarked UTF-16"),
             (format!("{key}{}", &own[..100]), "damaged"),
             (key.replace("PRIVATE KEY", "CERTIFICATE") + &key, "invalid"),
             (format!("{own}{encrypted}"), "has a password"),

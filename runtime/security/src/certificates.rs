@@ -13,8 +13,7 @@ pub use tepui_http::secure::from_pem;
 pub use tepui_http::secure::{Pin, key_digest};
 
 use crate::bytes::random;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use pem::{EncodeConfig, LineEnding, Pem};
 use rcgen::{
     BasicConstraints, CertificateParams, CustomExtension, DistinguishedName, DnType, DnValue,
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyUsagePurpose, SanType,
@@ -439,18 +438,17 @@ pub fn name(certificate: &[u8]) -> Result<Name, CertificateError> {
 /// The text of a PEM file with these certificates.
 #[must_use]
 pub fn to_pem(certificates: &[impl AsRef<[u8]>]) -> String {
-    let each = certificates
-        .iter()
-        .map(|der| pem("CERTIFICATE", der.as_ref()));
-    each.collect()
+    let blocks = certificates.iter();
+    blocks
+        .map(|der| pem_block("CERTIFICATE", der.as_ref()))
+        .collect()
 }
 
-fn pem(label: &str, der: &[u8]) -> String {
-    let lines: String = der
-        .chunks(48)
-        .map(|line| STANDARD.encode(line) + "\n")
-        .collect();
-    format!("-----BEGIN {label}-----\n{lines}-----END {label}-----\n")
+/// One block of a PEM file, with Unix line endings.
+#[must_use]
+pub fn pem_block(label: &str, der: &[u8]) -> String {
+    let config = EncodeConfig::new().set_line_ending(LineEnding::LF);
+    pem::encode_config(&Pem::new(label, der), config)
 }
 
 #[cfg(test)]

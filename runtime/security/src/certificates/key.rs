@@ -100,7 +100,7 @@ impl Key {
             PrivateKeyDer::Sec1(_) => "EC PRIVATE KEY",
             _ => "PRIVATE KEY",
         };
-        super::pem(label, self.0.der.secret_der())
+        super::pem_block(label, self.0.der.secret_der())
     }
 
     /// The public key, as a `SubjectPublicKeyInfo`.
