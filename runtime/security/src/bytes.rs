@@ -19,13 +19,11 @@ pub(crate) fn id_of(digest: &[u8; 32]) -> u64 {
 /// Two lower-case digits for each byte.
 #[must_use]
 pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(bytes)
 }
 
-/// The reverse of [`hex`].
+/// The reverse of [`hex()`].
 #[must_use]
 pub fn unhex(text: &str) -> Option<Vec<u8>> {
-    let digit = |byte: &u8| char::from(*byte).to_digit(16);
-    let byte = |pair: &[u8]| u8::try_from(digit(&pair[0])? << 4 | digit(pair.get(1)?)?).ok();
-    text.as_bytes().chunks(2).map(byte).collect()
+    hex::decode(text).ok()
 }

@@ -20,26 +20,17 @@ impl Digest {
 
     /// The 64 lowercase hexadecimal digits, without the prefix: a valid file name.
     pub fn hex(&self) -> String {
-        use fmt::Write as _;
-        let mut text = String::with_capacity(2 * self.0.len());
-        for byte in self.0 {
-            let _ = write!(text, "{byte:02x}");
-        }
-        text
+        hex::encode(self.0)
     }
 
     /// Parses a digest from the hexadecimal form that [`Digest::hex`] returns.
     pub(crate) fn from_hex(text: &str) -> Option<Digest> {
-        let digits = text.as_bytes();
-        let valid = |digit: &u8| matches!(digit, b'0'..=b'9' | b'a'..=b'f');
-        if digits.len() != 2 * SHA256_OUTPUT_LEN || !digits.iter().all(valid) {
+        // The OCI specification allows only lower case, so that a digest has one spelling.
+        if text.contains(char::is_uppercase) {
             return None;
         }
         let mut bytes = [0; SHA256_OUTPUT_LEN];
-        for (byte, pair) in bytes.iter_mut().zip(digits.chunks(2)) {
-            let pair = std::str::from_utf8(pair).ok()?;
-            *byte = u8::from_str_radix(pair, 16).ok()?;
-        }
+        hex::decode_to_slice(text, &mut bytes).ok()?;
         Some(Digest(bytes))
     }
 }

@@ -13,8 +13,7 @@ pub const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 /// A collision-resistant hash of `bytes`: the first 16 bytes of their SHA-256, in hexadecimal.
 pub fn digest(bytes: &[u8]) -> String {
     let digest = ring::digest::digest(&ring::digest::SHA256, bytes);
-    let digits = |byte: &u8| format!("{byte:02x}");
-    digest.as_ref()[..16].iter().map(digits).collect()
+    hex::encode(&digest.as_ref()[..16])
 }
 
 /// Runs a command, and returns its output as the error if it fails.

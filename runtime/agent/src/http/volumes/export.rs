@@ -82,7 +82,7 @@ pub(in super::super) async fn register(
             "it has no random numbers",
         )
     })?;
-    let ticket: String = random.iter().map(|byte| format!("{byte:02x}")).collect();
+    let ticket = tepui_security::bytes::hex(&random);
     let mut exports = EXPORTS.lock();
     exports.retain(|_, export| export.registered_at.elapsed() < TICKET_LIFETIME);
     if exports.len() >= TICKETS_MAX {
