@@ -159,7 +159,9 @@ impl Reader<'_> {
         let all = self.declared.iter().take(NAMED_VOLUMES_MAX);
         let own = all.filter(|id| id.group().is_some_and(|group| group.contains(&app.id)));
         let names = own.map(|id| last_part(id.as_str()));
-        let (edits, meant) = names.map(|one| (distance(&word, one), one)).min()?;
+        let (edits, meant) = names
+            .map(|one| (strsim::levenshtein(&word, one), one))
+            .min()?;
         (edits <= (word.len() / 3).max(2)).then_some(meant)
     }
 
@@ -228,25 +230,6 @@ fn field_of_mount<'a>(app: &Field<'a>, name: &str) -> Field<'a> {
         }
     }
     app.at("volumes")
-}
-
-/// The number of bytes that must be inserted, removed or replaced to turn one word into the other.
-fn distance(one: &str, other: &str) -> usize {
-    let mut row = Vec::from_iter(0..=other.len());
-    for left in one.bytes() {
-        let mut diagonal = row[0];
-        row[0] += 1;
-        for (index, right) in other.bytes().enumerate() {
-            let replaced = if left == right {
-                diagonal
-            } else {
-                diagonal + 1
-            };
-            diagonal = row[index + 1];
-            row[index + 1] = replaced.min(diagonal + 1).min(row[index] + 1);
-        }
-    }
-    row[other.len()]
 }
 
 fn volumes(field: &Field<'_>, group: &PathId) -> Vec<GroupVolume> {
