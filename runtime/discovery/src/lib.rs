@@ -19,3 +19,8 @@ pub enum Error {
     #[error("{0}")]
     Haproxy(String),
 }
+
+/// Parses one entry of a flag that lists subnets.
+fn subnet(text: &str) -> Result<ipnet::IpNet, &'static str> {
+    tepui_http::parse_subnet(text).ok_or("use an IP address or a subnet, such as 10.0.0.0/24")
+}

@@ -3,6 +3,7 @@
 use crate::failure::Failure;
 use crate::url::{Url, split_login};
 use hyper::header::HeaderValue;
+use ipnet::IpNet;
 use std::net::IpAddr;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -36,8 +37,7 @@ enum Exception {
     All,
     /// A host, and all hosts in its domain.
     Name(String),
-    /// A network: an address and its prefix length.
-    Network(IpAddr, u32),
+    Network(IpNet),
 }
 
 impl Proxies {
@@ -149,9 +149,8 @@ fn exception(text: &str) -> Option<Exception> {
     if text == "*" {
         return Some(Exception::All);
     }
-    let (address, bits) = text.split_once('/').unwrap_or((text, "128"));
-    if let (Ok(address), Ok(bits)) = (address.parse(), bits.parse()) {
-        return Some(Exception::Network(address, bits));
+    if let Some(network) = crate::parse_subnet(text) {
+        return Some(Exception::Network(network));
     }
     let name = text.trim_start_matches("*.").trim_start_matches('.');
     Some(Exception::Name(name.to_ascii_lowercase()))
@@ -165,17 +164,8 @@ impl Exception {
                 let domain = host.strip_suffix(name.as_str());
                 domain.is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
             }
-            Exception::Network(network, bits) => {
-                let (shared, length) = match (host.parse(), network) {
-                    (Ok(IpAddr::V4(host)), IpAddr::V4(network)) => {
-                        ((host.to_bits() ^ network.to_bits()).leading_zeros(), 32)
-                    }
-                    (Ok(IpAddr::V6(host)), IpAddr::V6(network)) => {
-                        ((host.to_bits() ^ network.to_bits()).leading_zeros(), 128)
-                    }
-                    _ => return false,
-                };
-                shared >= (*bits).min(length)
+            Exception::Network(network) => {
+                host.parse().is_ok_and(|ip: IpAddr| network.contains(&ip))
             }
         }
     }

@@ -24,6 +24,7 @@ use crate::source::{self, Confirmation, Source};
 use account::{Account, Relay};
 use balancer::{Balancer, Reload};
 use certificates::Certificates;
+use ipnet::IpNet;
 use meter::Meter;
 use model::{Model, Settings};
 use pace::Pace;
@@ -114,8 +115,8 @@ pub struct Flags {
     user: Option<Account>,
     /// The addresses or subnets of load balancers in front of this one. Their X-Forwarded-* headers
     /// are trusted.
-    #[arg(long, value_name = "SUBNETS", value_delimiter = ',', value_parser = subnet)]
-    trusted_proxies: Vec<String>,
+    #[arg(long, value_name = "SUBNETS", value_delimiter = ',', value_parser = crate::subnet)]
+    trusted_proxies: Vec<IpNet>,
     /// Run as an agent does on a host that `tepui balancer add` has marked: open only what
     /// definitions publish, and leave HAProxy running when the parent process exits.
     #[arg(long, conflicts_with_all = ["master", "group", "reload_command"])]
@@ -172,7 +173,7 @@ impl Flags {
             account: account.or_else(|| Account::by_default(is_supervised)),
             chroot: None,
             relay: None,
-            trusted_proxies: self.trusted_proxies.clone(),
+            trusted_proxies: self.trusted_proxies.iter().map(IpNet::to_string).collect(),
             is_managed: self.managed,
             reserved_ports: BTreeSet::new(),
             task_ports: self.task_ports.clone(),
@@ -219,21 +220,6 @@ fn port_range(text: &str) -> Result<RangeInclusive<u64>, String> {
         Some(first.parse().ok()?..=last.parse().ok()?)
     };
     parse().ok_or_else(|| String::from("use a range, such as 31000-32000"))
-}
-
-/// Validates an entry of `--trusted_proxies`.
-fn subnet(text: &str) -> Result<String, String> {
-    let invalid = || String::from("use an IP address or a subnet, such as 10.0.0.0/24");
-    let (address, prefix) = match text.split_once('/') {
-        Some((address, prefix)) => (address, Some(prefix)),
-        None => (text, None),
-    };
-    let address: IpAddr = address.parse().map_err(|_| invalid())?;
-    let bits = if address.is_ipv4() { 32 } else { 128 };
-    match prefix.map_or(Ok(bits), str::parse::<u8>) {
-        Ok(prefix) if prefix <= bits => Ok(format!("{address}/{prefix}")),
-        _ => Err(invalid()),
-    }
 }
 
 /// Updates HAProxy's configuration as the cluster's tasks change, until the future is dropped. If

@@ -2,25 +2,10 @@
 
 use std::net::IpAddr;
 
-/// Reads `ADDRESS` or `ADDRESS/BITS`.
-pub(crate) fn parse(text: &str) -> Option<(IpAddr, u32)> {
-    let (address, bits) = text.split_once('/').unzip();
-    let address: IpAddr = address.unwrap_or(text).parse().ok()?;
-    let all = if address.is_ipv4() { 32 } else { 128 };
-    let bits = bits.map_or(Ok(all), str::parse).ok()?;
-    (bits <= all).then_some((address, bits))
-}
+pub(crate) use tepui_http::parse_subnet as parse;
 
 pub(crate) fn contains(network: &str, address: IpAddr) -> bool {
-    match (parse(network), address.to_canonical()) {
-        (Some((IpAddr::V4(own), bits)), IpAddr::V4(other)) => {
-            (own.to_bits() ^ other.to_bits()).leading_zeros() >= bits
-        }
-        (Some((IpAddr::V6(own), bits)), IpAddr::V6(other)) => {
-            (own.to_bits() ^ other.to_bits()).leading_zeros() >= bits
-        }
-        _ => false,
-    }
+    parse(network).is_some_and(|network| network.contains(&address.to_canonical()))
 }
 
 #[cfg(test)]

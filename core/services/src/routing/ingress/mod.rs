@@ -22,6 +22,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::IpAddr;
+use ipnet::IpNet;
 use released::Released;
 use serde::{Deserialize, Serialize};
 use tepui_core::model::{BalancerHost, HostRef, HostServices};
@@ -84,14 +85,7 @@ fn validate(balancer: &BalancerHost) -> Result<(), Error> {
         let message = "the ports for HTTP and HTTPS must differ, and be from 1 to 65535";
         return Err(Error::invalid("/httpPort", message));
     }
-    let is_range = |text: &String| {
-        let (address, prefix) = text.split_once('/').unwrap_or((text, "0"));
-        match (address.parse(), prefix.parse::<u8>()) {
-            (Ok(IpAddr::V4(_)), Ok(prefix)) => prefix <= 32,
-            (Ok(IpAddr::V6(_)), Ok(prefix)) => prefix <= 128,
-            _ => false,
-        }
-    };
+    let is_range = |text: &String| text.parse::<IpNet>().is_ok() || text.parse::<IpAddr>().is_ok();
     let proxies = &balancer.trusted_proxies;
     if proxies.len() > TRUSTED_PROXIES_MAX || !proxies.iter().all(is_range) {
         let message = format!(
