@@ -7,8 +7,10 @@ use hyper::header::HeaderValue;
 use percent_encoding::{
     AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode, utf8_percent_encode,
 };
+use std::cell::Cell;
 use std::fmt;
 use std::net::IpAddr;
+use url::{Host, ParseError, SyntaxViolation};
 
 /// The maximum length of a URL. For comparison, signed URLs of storage services have about 2,000
 /// characters.
@@ -21,7 +23,7 @@ pub enum UrlError {
     #[error("'{0}' is not an HTTP URL")]
     NotHttp(String),
     /// The host or the port is invalid.
-    #[error("'{0}' is not a valid host")]
+    #[error("'{0}' has an invalid host or port")]
     InvalidHost(String),
     /// The path or the query is invalid.
     #[error("the address is too long or has invalid characters")]
@@ -45,24 +47,57 @@ pub struct Url {
 }
 
 impl Url {
-    /// Parses a URL, which must not contain a login (see [`split_login`]).
+    /// Parses a URL, which must not contain a login (see [`split_login`]). Resolves `.` and `..`
+    /// in its path.
     ///
     /// # Errors
     /// If the scheme, the host or the path is invalid.
     pub fn parse(text: &str) -> Result<Url, UrlError> {
-        let start = |scheme: &str| {
-            let head = text.get(..scheme.len())?;
-            head.eq_ignore_ascii_case(scheme)
-                .then(|| &text[scheme.len()..])
+        Url::resolve(None, text)
+    }
+
+    fn resolve(base: Option<&url::Url>, text: &str) -> Result<Url, UrlError> {
+        // The parser repairs mistakes as a browser does: it reads `http:///a` as `http://a`, drops
+        // line breaks, and takes a backslash for a slash.
+        let is_repaired = Cell::new(false);
+        let note = |violation| {
+            use SyntaxViolation::{EmbeddedCredentials, ExpectedDoubleSlash};
+            if matches!(violation, EmbeddedCredentials | ExpectedDoubleSlash) {
+                is_repaired.set(true);
+            }
         };
-        let (secure, rest) = match (start("https://"), start("http://")) {
-            (Some(rest), _) => (true, rest),
-            (None, Some(rest)) => (false, rest),
-            (None, None) => return Err(UrlError::NotHttp(excerpt(text))),
+        let parser = url::Url::options().base_url(base);
+        let parser = parser.syntax_violation_callback(Some(&note));
+        let shown = || excerpt(split_login(text).0.split('?').next().unwrap_or_default());
+        let parsed = match parser.parse(&text.replace('\\', "%5C")) {
+            Ok(parsed) if matches!(parsed.scheme(), "http" | "https") => parsed,
+            Ok(_) | Err(ParseError::RelativeUrlWithoutBase) => {
+                return Err(UrlError::NotHttp(shown()));
+            }
+            Err(_) => return Err(UrlError::InvalidHost(shown())),
         };
-        let end = rest.find(['/', '?', '#']).unwrap_or(rest.len());
-        let (authority, target) = rest.split_at(end);
-        Url::new(secure, authority, target)
+        let is_in_name = |c: char| c.is_ascii_alphanumeric() || ".-_".contains(c);
+        let host = match parsed.host() {
+            _ if is_repaired.get() => return Err(UrlError::InvalidHost(shown())),
+            Some(Host::Domain(name)) if name.chars().all(is_in_name) => name.to_owned(),
+            Some(Host::Ipv4(address)) => address.to_string(),
+            Some(Host::Ipv6(address)) => address.to_string(),
+            _ => return Err(UrlError::InvalidHost(shown())),
+        };
+        if !text.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return Err(UrlError::InvalidTarget);
+        }
+        let url = Url {
+            secure: parsed.scheme() == "https",
+            host,
+            port: parsed
+                .port_or_known_default()
+                .expect("HTTP has default ports"),
+            target: String::new(),
+        };
+        // Keep the query as it is written: the parser encodes `'`, which can break a signature.
+        let query = text.find(['?', '#']).map_or("", |start| &text[start..]);
+        url.with_target(&format!("{}{query}", parsed.path()))
     }
 
     /// Parses a URL as a user writes it: with spaces, non-ASCII letters and `user:password@`. Also
@@ -76,7 +111,7 @@ impl Url {
         let mut login = login.and_then(|login| HeaderValue::try_from(login).ok());
         login.iter_mut().for_each(|login| login.set_sensitive(true));
         let url = Url::parse(&escaped(address.trim().as_bytes()))?;
-        Ok((url.without_dots(), login))
+        Ok((url, login))
     }
 
     /// Builds a URL. `authority` is a host with an optional port.
@@ -84,32 +119,11 @@ impl Url {
     /// # Errors
     /// If the host, the port or the target is invalid.
     pub fn new(secure: bool, authority: &str, target: &str) -> Result<Url, UrlError> {
-        let invalid = || UrlError::InvalidHost(excerpt(authority));
-        let (host, port) = match authority.strip_prefix('[') {
-            Some(rest) => rest.split_once(']').ok_or_else(invalid)?,
-            None => authority.split_at(authority.find(':').unwrap_or(authority.len())),
-        };
-        let port = match port.strip_prefix(':') {
-            None | Some("") => {
-                if secure {
-                    443
-                } else {
-                    80
-                }
-            }
-            Some(port) => port.parse().map_err(|_| invalid())?,
-        };
-        let valid = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_' | ':');
-        if host.is_empty() || !host.chars().all(valid) {
-            return Err(invalid());
+        let scheme = if secure { "https" } else { "http" };
+        match Url::parse(&format!("{scheme}://{authority}/")) {
+            Ok(url) if url.target == "/" => url.with_target(target),
+            _ => Err(UrlError::InvalidHost(excerpt(authority))),
         }
-        let url = Url {
-            secure,
-            host: host.to_ascii_lowercase(),
-            port,
-            target: String::new(),
-        };
-        url.with_target(target)
     }
 
     /// The same host with another path and query.
@@ -133,45 +147,12 @@ impl Url {
     /// # Errors
     /// If the result is not an HTTP URL.
     pub fn join(&self, location: &str) -> Result<Url, UrlError> {
-        let location = location.split('#').next().unwrap_or_default();
-        let is_in_scheme = |c: char| c.is_ascii_alphanumeric() || matches!(c, '+' | '-' | '.');
-        let scheme = location.split_once("://").map(|(scheme, _)| scheme);
-        let path = self.target.split('?').next().unwrap_or_default();
-        let url = if scheme.is_some_and(|scheme| scheme.chars().all(is_in_scheme)) {
-            Url::parse(location)
-        } else if location.starts_with("//") {
-            let scheme = if self.secure { "https" } else { "http" };
-            Url::parse(&format!("{scheme}:{location}"))
-        } else if location.starts_with('/') {
-            self.with_target(location)
-        } else if location.starts_with('?') {
-            self.with_target(&format!("{path}{location}"))
-        } else if location.is_empty() {
-            Err(UrlError::Empty)
-        } else {
-            let directory = path.rsplit_once('/').map_or("", |(directory, _)| directory);
-            self.with_target(&format!("{directory}/{location}"))
-        };
-        url.map(Url::without_dots)
-    }
-
-    /// Resolves `.` and `..` in the path (RFC 3986, 5.2.4). Many servers reject them.
-    fn without_dots(self) -> Url {
-        let end = self.target.find('?').unwrap_or(self.target.len());
-        let (path, query) = self.target.split_at(end);
-        let mut kept = Vec::new();
-        for part in path.split('/').skip(1) {
-            match part {
-                "." => {}
-                ".." => kept.truncate(kept.len().saturating_sub(1)),
-                _ => kept.push(part),
-            }
+        if location.is_empty() || location.starts_with('#') {
+            return Err(UrlError::Empty);
         }
-        if path.ends_with("/.") || path.ends_with("/..") {
-            kept.push("");
-        }
-        let target = format!("/{}{query}", kept.join("/"));
-        Url { target, ..self }
+        let scheme = if self.secure { "https" } else { "http" };
+        let base = url::Url::parse(&format!("{scheme}://{}{}", self.authority(), self.target));
+        Url::resolve(base.ok().as_ref(), location)
     }
 
     /// Whether credentials for one URL may be sent to the other.

@@ -29,10 +29,37 @@ fn invalid_addresses_are_rejected() {
         "https://a/\u{e4}",
         "https://a/ b",
         "https://[::1/",
+        "https://[::1]x/",
+        "https://a\\b/",
+        "https://a,b/",
+        "https:a/",
         "é",
     ];
     for text in cases {
         assert!(Url::parse(text).is_err(), "{text:?} was accepted");
+    }
+}
+
+#[test]
+fn signed_addresses_are_sent_as_they_are_written() {
+    let base = Url::parse("https://registry/v2/").unwrap();
+    for target in [
+        "/bucket/a%2Fb//c+d%20e~%2a(1)'.tgz?X-Amz-Credential=K%2F2027%2fs3&X-Amz-Signature=0a",
+        "/blob?rscd=attachment;filename*=UTF-8''a&Signature=a~b_c-d+/==&path=/../{x}\\",
+        "/blob?",
+    ] {
+        let text = format!("https://xn--bcher-kva.my_store.example{target}");
+        assert_eq!(Url::parse(&text).unwrap().target, target);
+        assert_eq!(Url::with_login(&text).unwrap().0.target, target);
+        assert_eq!(base.join(&text).unwrap().target, target);
+    }
+}
+
+#[test]
+fn errors_show_no_login_and_no_signature() {
+    for text in ["ftp://a:hush@b/", "http://a:hush@b/", "http://a:x/?s=hush"] {
+        let error = Url::parse(text).unwrap_err().to_string();
+        assert!(!error.contains("hush"), "{error}");
     }
 }
 
