@@ -5,7 +5,7 @@ pub mod body;
 pub mod browser;
 pub mod connections;
 mod gather;
-pub mod gzip;
+mod gzip;
 pub mod hangup;
 mod parameters;
 mod path;
@@ -87,7 +87,7 @@ async fn converse(mut stream: Wire, served: Served, connection: Connection, hang
         ..
     } = served;
     let arrival = stream.arrival().clone();
-    let routed = TowerToHyperService::new(router);
+    let routed = TowerToHyperService::new(gzip::around(router));
     let here = connection.clone();
     let hanging_up = hangup.clone();
     let service = service_fn(move |request: Request<Incoming>| {
@@ -97,23 +97,16 @@ async fn converse(mut stream: Wire, served: Served, connection: Connection, hang
         head.extensions.insert(ConnectInfo(arrival.from));
         head.extensions.insert(arrival.clone());
         let passed = guard.pass(&head);
-        let wants_gzip = gzip::is_read(&head.headers);
-        let answered = passed.map(|passed| {
-            let request = gzip::decompress(Request::from_parts(head, body));
-            (routed.call(request), passed)
-        });
+        let answered = passed.map(|passed| (routed.call(Request::from_parts(head, body)), passed));
         async move {
-            let mut answer = match answered {
+            let answer = match answered {
                 Err(refusal) => *refusal,
                 Ok((answered, passed)) => {
-                    let mut answer = answered.await?;
+                    let mut answer = answered.await?.map(axum::body::Body::new);
                     passed.add_security_headers(answer.headers_mut());
                     answer
                 }
             };
-            if wants_gzip {
-                answer = gzip::compress(answer).await;
-            }
             Ok::<_, Infallible>(answer.map(|body| AnswerBody::new(body, answering)))
         }
     });

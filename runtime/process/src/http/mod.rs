@@ -17,9 +17,7 @@ pub mod version;
 pub use tepui_http::cluster as client;
 
 pub use tepui_http::secure;
-pub use tepui_http::server::{
-    Routes, Served, body, browser, connections, ending, gzip, hangup, serve,
-};
+pub use tepui_http::server::{Routes, Served, body, browser, connections, ending, hangup, serve};
 
 use axum::Json;
 use axum::http::StatusCode;
