@@ -220,7 +220,7 @@ impl Site {
             Daemon::Balancer => {
                 command.args(["--marathon", self.address("service")]);
                 command.arg("--output").arg(self.balancer_file());
-                command.args(["--haproxy=true", "--reload_command=true"]);
+                command.args(["--group=*", "--haproxy=true", "--reload_command=true"]);
             }
         }
         command

@@ -82,7 +82,8 @@ pub struct Flags {
     /// Print the default template and exit.
     #[arg(long, group = "source")]
     print_template: bool,
-    /// Serve only apps whose label HAPROXY_GROUP has this value. By default, all apps are served.
+    /// Serve only apps whose label HAPROXY_GROUP has this value. Required. With '*', every TCP
+    /// port of every app is exposed.
     #[arg(long, value_name = "NAME")]
     group: Option<String>,
     /// The address on which HAProxy listens. 0.0.0.0 means all IPv4 addresses, and :: all IPv4 and
@@ -169,7 +170,7 @@ impl Flags {
             https_port: self.https_port,
             health_port: self.health_port,
             template_ports: BTreeSet::new(),
-            group: self.group.clone(),
+            group: self.group.clone().unwrap_or_default(),
             account: account.or_else(|| Account::by_default(is_supervised)),
             chroot: None,
             relay: None,
@@ -255,6 +256,13 @@ async fn serve(flags: Flags) -> Result<(), String> {
     }
     if flags.stop {
         return stop_process(&flags).await;
+    }
+    if flags.group.is_none() && !flags.managed {
+        return Err(String::from(
+            "--group is required. Use --group=NAME to expose the apps with the label \
+             HAPROXY_GROUP=NAME, or --group='*' to expose every TCP port of every app. In \
+             haproxy.toml, write group = \"NAME\"",
+        ));
     }
     if flags.trusted_proxies.len() > TRUSTED_PROXIES_MAX {
         return Err(format!(

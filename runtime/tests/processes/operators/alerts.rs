@@ -454,6 +454,7 @@ fn a_certificate_that_expires_raises_an_alert() {
     );
     let mut command = tepui();
     command.args(["haproxy", "--ip=127.0.0.1", "--marathon", &service.api.0]);
+    command.arg("--group=*");
     for (name, port) in ["http", "https", "health"].iter().zip(free_ports(3)) {
         command.arg(format!("--{name}_port={port}"));
     }

@@ -126,7 +126,7 @@ fn start_dns(site: &Cluster, source: &str, port: u16) -> Running {
 
 fn start_haproxy(site: &Cluster, source: &str, health_port: u16) -> Running {
     let mut command = tepui();
-    command.args(["haproxy", "--ip=127.0.0.1", source]);
+    command.args(["haproxy", "--group=*", "--ip=127.0.0.1", source]);
     command.arg(format!("--health_port={health_port}"));
     command.arg("--output").arg(site.path("haproxy.cfg"));
     Running::start(&mut command, &site.path("haproxy.log"))
@@ -258,5 +258,37 @@ fn an_upgrade_under_load_loses_no_request_while_leaders_and_an_agent_die() {
         for port in [dns_port, masters_dns_port] {
             until_named(port, all["tasks"].as_array().unwrap());
         }
+    }
+}
+
+#[test]
+fn a_standalone_load_balancer_exposes_only_the_group_that_it_is_given() {
+    let site = Cluster::with_masters(1, &[]);
+    let service = site.service(&[]);
+    let definition = |id: &str, port: u16, labels: Value| {
+        json!({
+            "id": id, "cmd": "true", "instances": 0, "labels": labels,
+            "portDefinitions": [{ "port": port }],
+        })
+    };
+    let web = definition("/web", 10_001, json!({ "HAPROXY_GROUP": "external" }));
+    for app in [web, definition("/db", 10_002, json!({}))] {
+        service.api.post("/v2/apps", &app).expect(201);
+    }
+    let print = |flags: &[&str]| {
+        let mut command = tepui();
+        command.args(["haproxy", "--once", "--marathon", &service.api.0]);
+        command.args(flags).output().unwrap()
+    };
+    let refused = print(&[]);
+    assert!(!refused.status.success() && refused.stdout.is_empty());
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("--group='*'"));
+    for (flag, expected) in [
+        ("--group=external", [true, false]),
+        ("--group=*", [true, true]),
+    ] {
+        let text = String::from_utf8(print(&[flag]).stdout).unwrap();
+        let exposed = [":10001", ":10002"].map(|port| text.contains(port));
+        assert_eq!(exposed, expected, "{text}");
     }
 }

@@ -146,7 +146,7 @@ fn dns_and_haproxy_follow_the_scheduler(cluster: &SecureCluster, token: &str) {
             "masters.log",
         ),
         start(
-            format!("haproxy {events} --health_port={health} --output={output}"),
+            format!("haproxy --group=* {events} --health_port={health} --output={output}"),
             "haproxy.log",
         ),
     ];
@@ -187,7 +187,7 @@ fn discovery_works(cluster: &SecureCluster, viewer: &str) {
         format!("--master={master}"),
         format!("--marathon={service}"),
     ] {
-        let line = format!("haproxy --once {source}");
+        let line = format!("haproxy --group=* --once {source}");
         let by_token = says(holder(cluster, viewer), &line);
         let by_directory = format!("{line} --security_dir={}", directory(0));
         assert_eq!(says(stranger(cluster), &by_directory), by_token);

@@ -105,10 +105,7 @@ impl Settings {
         if self.is_managed {
             return groups.peek().is_none() || groups.any(|one| one == EXTERNAL || one == "*");
         }
-        match &self.group {
-            Some(own) => groups.any(|one| one == own || one == "*"),
-            None => true,
-        }
+        self.group == "*" || groups.any(|one| one == self.group || one == "*")
     }
 
     /// Whether this load balancer serves the app's `publish`.

@@ -27,7 +27,8 @@ pub struct Settings {
     pub health_port: u16,
     /// The ports on which the template itself listens.
     pub template_ports: BTreeSet<u16>,
-    pub group: Option<String>,
+    /// `*` means all apps. A managed load balancer has no group.
+    pub group: String,
     pub account: Option<Account>,
     pub chroot: Option<String>,
     pub relay: Option<Relay>,

@@ -52,7 +52,7 @@ fn settings(http_port: u16, health_port: u16) -> Settings {
         https_port: 443,
         health_port,
         template_ports: BTreeSet::new(),
-        group: None,
+        group: String::from("*"),
         account: Account::by_default(true),
         chroot: None,
         relay: None,
@@ -116,7 +116,7 @@ fn only_healthy_instances_of_the_group_are_served() {
         app("/off", 10_002, &disabled, &[5]),
     ];
     let settings = Settings {
-        group: Some(String::from("outer")),
+        group: String::from("outer"),
         ..settings(80, 9090)
     };
     // Skip the first `server` line, which points to HAProxy itself.
@@ -413,7 +413,7 @@ fn no_application_gets_the_https_port_while_one_names_a_certificate() {
 #[test]
 fn a_certificate_of_another_group_reserves_no_port() {
     let settings = Settings {
-        group: Some(String::from("inner")),
+        group: String::from("inner"),
         ..settings(80, 9090)
     };
     let own = app("/own", 443, &[("GROUP", "inner")], &[]);

@@ -92,7 +92,7 @@ fn a_managed_balancer_opens_only_what_is_published() {
         ("9090 80 5432 2222", 2)
     );
     let external = Settings {
-        group: Some(String::from("external")),
+        group: String::from("external"),
         ..settings(80, 9090)
     };
     assert_eq!(

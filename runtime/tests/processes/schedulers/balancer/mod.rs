@@ -99,6 +99,9 @@ impl Proxy {
         for (name, port) in ["http", "https", "health"].iter().zip(&ports) {
             command.arg(format!("--{name}_port={port}"));
         }
+        if !flags.contains(&"--managed") {
+            command.arg("--group=*");
+        }
         command.args(flags).arg("--output").arg(&output);
         Proxy {
             running: Running::start(&mut command, &directory.join("haproxy.log")),

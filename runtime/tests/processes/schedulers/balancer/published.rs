@@ -195,7 +195,7 @@ fn an_old_haproxy_is_refused_with_the_minimum_version() {
     let mut command = tepui();
     let scheduler = format!("--marathon=127.0.0.1:{}", free_ports(1)[0]);
     command
-        .args(["haproxy", &scheduler, "--haproxy"])
+        .args(["haproxy", "--group=*", &scheduler, "--haproxy"])
         .arg(program);
     command.arg("--output").arg(directory.path().join("cfg"));
     let output = command.output().unwrap();
