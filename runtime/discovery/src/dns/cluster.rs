@@ -175,8 +175,10 @@ impl Server {
         runtime.enable_all().build()?.block_on(async {
             let udp = Datagrams::new(UdpSocket::from_std(self.udp.try_clone()?)?)?;
             let tcp = TcpListener::from_std(self.tcp)?;
+            // The cluster network may use any subnet.
+            let clients = server::Clients::All;
             tokio::select! {
-                () = server::serve(udp, tcp, self.names, self.resolvers) => Ok(()),
+                () = server::serve(udp, tcp, self.names, self.resolvers, clients) => Ok(()),
                 Ok(()) = is_unneeded => Ok(()),
                 drained = drain_when_replaced(&self.pid_file, &self.udp) => drained,
             }

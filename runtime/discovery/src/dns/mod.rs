@@ -11,11 +11,18 @@ mod zone;
 
 use crate::source::{self, Source};
 use datagram::Datagrams;
+use ipnet::IpNet;
+use server::Clients;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::watch;
 use zone::{Settings, Zone};
+
+/// The addresses that the internet does not route. A server that forwards for any client can be
+/// used to flood others with its answers.
+const PRIVATE: &str = "10.0.0.0/8,172.16.0.0/12,192.168.0.0/16,100.64.0.0/10,fc00::/7,\
+                       127.0.0.0/8,::1,169.254.0.0/16,fe80::/10";
 
 /// Flags of `tepui dns`.
 #[derive(Clone, Debug, clap::Args)]
@@ -40,6 +47,11 @@ pub struct Flags {
     /// Name servers for all other domains: ip[:port][,..]. Without them, such queries are refused.
     #[arg(long, value_name = "ADDRESSES", value_delimiter = ',', value_parser = resolver)]
     resolvers: Vec<SocketAddr>,
+    /// The addresses or subnets of the clients whose queries are forwarded to --resolvers [default:
+    /// private, loopback and link-local addresses].
+    #[arg(long, value_name = "SUBNETS", value_delimiter = ',', value_parser = crate::subnet)]
+    #[arg(default_value = PRIVATE, hide_default_value = true)]
+    forward_for: Vec<IpNet>,
 }
 
 fn domain(text: &str) -> Result<String, String> {
@@ -89,8 +101,9 @@ async fn serve(flags: Flags) -> Result<(), String> {
             publisher.send_replace(Arc::new(built.map_err(|error| error.to_string())?));
         }
     };
+    let clients = Clients::Only(flags.forward_for);
     tokio::select! {
-        () = server::serve(udp, tcp, zones, flags.resolvers) => Ok(()),
+        () = server::serve(udp, tcp, zones, flags.resolvers, clients) => Ok(()),
         result = update => result,
     }
 }

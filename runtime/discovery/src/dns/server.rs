@@ -3,9 +3,10 @@
 use super::datagram::Datagrams;
 use super::forward::{Resolver, forward, read_message, write_message};
 use super::wire::{Code, Query, RECURSION_AVAILABLE, Response, Transport};
+use ipnet::IpNet;
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 use tepui_spawn::SpawnBoxed;
 use tokio::net::{TcpListener, TcpStream};
@@ -36,9 +37,27 @@ pub trait Authority: Send + Sync + 'static {
     fn answer(&self, query: &Query, ends: Ends, response: &mut Response<'_>) -> Option<Code>;
 }
 
+/// The clients whose queries are forwarded to the resolvers.
+pub enum Clients {
+    All,
+    Only(Vec<IpNet>),
+}
+
+impl Clients {
+    pub fn contains(&self, client: IpAddr) -> bool {
+        match self {
+            Clients::All => true,
+            Clients::Only(subnets) => subnets.iter().any(|subnet| subnet.contains(&client)),
+        }
+    }
+}
+
 struct Server {
     authority: Box<dyn Authority>,
     resolvers: Vec<Arc<Resolver>>,
+    clients: Clients,
+    /// Only the first refused client is logged, so that others cannot fill the log.
+    first_refusal: Once,
 }
 
 enum Outcome {
@@ -51,44 +70,49 @@ pub async fn serve(
     tcp: TcpListener,
     authority: impl Authority,
     resolvers: Vec<SocketAddr>,
+    clients: Clients,
 ) {
     let resolvers = resolvers.into_iter().map(Resolver::new).collect();
     let server = Arc::new(Server {
         authority: Box::new(authority),
         resolvers,
+        clients,
+        first_refusal: Once::new(),
     });
     tokio::join!(serve_udp(&server, Arc::new(udp)), serve_tcp(&server, tcp));
 }
 
 impl Server {
-    fn response<'a>(&self, query: &'a Query, transport: Transport, ttl: u32) -> Response<'a> {
-        let mut response = Response::new(query, transport, ttl);
-        if !self.resolvers.is_empty() {
-            response.flags |= RECURSION_AVAILABLE;
-        }
-        response
-    }
-
     fn handle(&self, message: &[u8], ends: Ends, transport: Transport) -> Option<Outcome> {
         let query = Query::parse(message)?;
-        let mut response = self.response(&query, transport, self.authority.ttl());
+        let mut response = Response::new(&query, transport, self.authority.ttl());
+        let may_forward = !self.resolvers.is_empty() && self.clients.contains(ends.client);
+        if may_forward {
+            response.flags |= RECURSION_AVAILABLE;
+        }
         let answer = || self.authority.answer(&query, ends, &mut response);
         let code = match query.error.or_else(answer) {
             Some(code) => code,
+            None if may_forward => return Some(Outcome::Forward(query)),
             None if self.resolvers.is_empty() => Code::Refused,
-            None => return Some(Outcome::Forward(query)),
+            None => {
+                self.first_refusal.call_once(|| {
+                    tracing::warn!(
+                        "refused to forward a query from {}. If that client is yours, list the \
+                         subnets of all your clients in --forward_for. Further refusals are not \
+                         logged",
+                        ends.client
+                    );
+                });
+                Code::Refused
+            }
         };
         Some(Outcome::Reply(response.finish(code)))
     }
 
-    fn failure(&self, query: &Query) -> Vec<u8> {
-        let response = self.response(query, Transport::Udp, 0);
-        response.finish(Code::ServerFailure)
-    }
-
     async fn forward(&self, query: &Query, message: &[u8], transport: Transport) -> Vec<u8> {
         let response = forward(&self.resolvers, query, message, transport).await;
-        response.unwrap_or_else(|| self.failure(query))
+        response.unwrap_or_else(|| failure(query))
     }
 
     /// Answers one query. Returns `None` if the connection must be closed.
@@ -104,6 +128,13 @@ impl Server {
         };
         write_message(stream, &reply).await.ok()
     }
+}
+
+/// The reply to a query that could not be forwarded.
+fn failure(query: &Query) -> Vec<u8> {
+    let mut response = Response::new(query, Transport::Udp, 0);
+    response.flags |= RECURSION_AVAILABLE;
+    response.finish(Code::ServerFailure)
 }
 
 async fn serve_udp(server: &Arc<Server>, socket: Arc<Datagrams>) {
@@ -122,9 +153,7 @@ async fn serve_udp(server: &Arc<Server>, socket: Arc<Datagrams>) {
         let reply = match server.handle(&buffer[..length], ends, Transport::Udp) {
             None => continue,
             Some(Outcome::Reply(reply)) => reply,
-            Some(Outcome::Forward(query)) if forwards.len() >= FORWARDS_MAX => {
-                server.failure(&query)
-            }
+            Some(Outcome::Forward(query)) if forwards.len() >= FORWARDS_MAX => failure(&query),
             Some(Outcome::Forward(query)) => {
                 let server = Arc::clone(server);
                 let socket = Arc::clone(&socket);

@@ -58,14 +58,31 @@ async fn start(zone: Zone, resolvers: &[SocketAddr]) -> SocketAddr {
     start_on("127.0.0.1:0", zone, resolvers).await
 }
 
+/// The clients of `tepui dns` with these flags.
+fn clients(flags: &[&str]) -> Clients {
+    use clap::{Args, FromArgMatches};
+    let command = Flags::augment_args(clap::Command::new("dns"));
+    let matches = command.get_matches_from([&["dns", "--master=127.0.0.1:1"], flags].concat());
+    Clients::Only(Flags::from_arg_matches(&matches).unwrap().forward_for)
+}
+
 async fn start_on(address: &str, zone: Zone, resolvers: &[SocketAddr]) -> SocketAddr {
+    start_for(clients(&[]), address, zone, resolvers).await
+}
+
+async fn start_for(
+    clients: Clients,
+    address: &str,
+    zone: Zone,
+    resolvers: &[SocketAddr],
+) -> SocketAddr {
     loop {
         let udp = UdpSocket::bind(address).await.unwrap();
         let address = udp.local_addr().unwrap();
         let udp = Datagrams::new(udp).unwrap();
         if let Ok(tcp) = TcpListener::bind(address).await {
             let zones = watch::channel(Arc::new(zone)).1;
-            tokio::spawn(server::serve(udp, tcp, zones, resolvers.to_vec()));
+            tokio::spawn(server::serve(udp, tcp, zones, resolvers.to_vec(), clients));
             return address;
         }
     }
@@ -196,6 +213,42 @@ async fn other_domains_are_forwarded_to_a_resolver_that_answers() {
     // The server reports a failure until it has its first snapshot of the cluster, because it
     // cannot know which names exist.
     assert_eq!(ask(server, "leader.mesos", TYPE::A).await, "ServerFailure");
+}
+
+#[test]
+fn by_default_only_private_clients_may_use_the_resolvers() {
+    let clients = clients(&[]);
+    for private in ["10.1.2.3", "172.31.0.1", "192.168.0.1", "::1", "fd00::1"] {
+        assert!(clients.contains(private.parse().unwrap()), "{private}");
+    }
+    for public in ["172.32.0.1", "203.0.113.1", "2001:db8::1"] {
+        assert!(!clients.contains(public.parse().unwrap()), "{public}");
+    }
+}
+
+#[tokio::test]
+async fn other_clients_get_only_the_names_of_the_cluster() {
+    let resolvers = [start(zone("example", 1), &[]).await];
+    let clients = clients(&["--forward_for=127.0.0.2,10.0.0.0/8"]);
+    let server = start_for(clients, "127.0.0.1:0", zone("mesos", 1), &resolvers).await;
+    assert_eq!(
+        ask(server, "leader.mesos", TYPE::A).await,
+        "NoError 10.0.0.2"
+    );
+    let message = query("leader.example", TYPE::A, None);
+    for reply in [
+        over_udp(server, &message).await,
+        over_tcp(server, &message).await,
+    ] {
+        let packet = Packet::parse(&reply).unwrap();
+        assert_eq!(packet.rcode(), RCODE::Refused);
+        assert!(!packet.has_flags(PacketFlag::RECURSION_AVAILABLE));
+    }
+    let listed = UdpSocket::bind("127.0.0.2:0").await.unwrap();
+    listed.send_to(&message, server).await.unwrap();
+    let mut reply = Vec::with_capacity(512);
+    listed.recv_buf(&mut reply).await.unwrap();
+    assert_eq!(Packet::parse(&reply).unwrap().answers.len(), 1);
 }
 
 #[tokio::test]
