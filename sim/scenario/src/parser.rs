@@ -114,7 +114,12 @@ pub fn read_yaml<T: DeserializeOwned>(text: &str, values_max: usize) -> Result<T
         budget.max_nodes = values_max;
         // A list or a mapping produces two parser events: one for its start, and one for its end.
         budget.max_events = 2 * values_max + 10;
+        // One anchor may have many uses. The parser still limits the size of their expansion.
+        budget.enforce_alias_anchor_ratio = false;
+        budget.max_aliases = values_max;
+        budget.max_merge_keys = values_max;
     }
+    let text = without_trailing_separators(text);
     with_deserializer_from_str_with_options(text, options, |document| {
         T::deserialize(BlankAsEmpty(document))
     })
@@ -122,6 +127,21 @@ pub fn read_yaml<T: DeserializeOwned>(text: &str, values_max: usize) -> Result<T
         line: error.location().map(|at| at.line()),
         message: explain(&error.to_string(), values_max),
     })
+}
+
+/// Templates often end each document with `---`, which begins another, empty one.
+fn without_trailing_separators(text: &str) -> &str {
+    let mut start = text.len();
+    let mut end = text.len();
+    for line in text.split_inclusive(['\n', '\r']).rev() {
+        start -= line.len();
+        match line.split('#').next().unwrap_or_default().trim_end() {
+            "---" => end = start,
+            "" => {}
+            _ => break,
+        }
+    }
+    &text[..end]
 }
 
 /// Adds a suggestion to the parser's error message, if a key is misspelt or was removed.
@@ -236,6 +256,25 @@ expect:
     fn quotes_around_a_number_or_a_boolean_change_nothing() {
         let text = "seed: '7'\nliveness: { heal: 'false' }\nrandom: { rot: { per_minute: '0.5' } }";
         assert_eq!(read(text).unwrap(), read(&text.replace('\'', "")).unwrap());
+    }
+
+    #[test]
+    fn a_separator_at_the_end_begins_no_second_document() {
+        for end in ["---", "---\r\n", "--- # next\n\n# seed: 2\n---\n"] {
+            assert_eq!(read(&format!("---\nseed: 1\n{end}")), read("seed: 1"));
+        }
+    }
+
+    #[test]
+    fn an_anchor_has_many_uses_but_a_limited_expansion() {
+        let uses = format!("[&a 1{}]", ", *a".repeat(1_000));
+        assert_eq!(read_yaml(&uses, VALUES_MAX), Ok(vec![1; 1_001]));
+        let mut doubling = String::from("- &a0 [1]\n");
+        for level in 0..40 {
+            doubling += &format!("- &a{} [*a{level}, *a{level}]\n", level + 1);
+        }
+        let error = read_yaml::<serde_json::Value>(&doubling, 10_000).unwrap_err();
+        assert!(error.message.contains("over a limit"), "{error:?}");
     }
 
     #[test]

@@ -30,6 +30,7 @@
 //! The machines of a group with a count are called `name-1`, `name-2` and so on. Without a count,
 //! there is one machine called `name`.
 
+use super::attribute::{self, Values};
 use super::parse_file;
 use serde::Deserialize;
 use serde_saphyr::Spanned;
@@ -72,20 +73,12 @@ struct Group {
     resources: Spanned<String>,
     gpu_model: Option<String>,
     #[serde(default)]
-    attributes: BTreeMap<String, Values>,
+    attributes: BTreeMap<String, Spanned<Values>>,
     #[serde(default)]
     reservations: BTreeMap<String, Spanned<String>>,
     price: Option<f64>,
     #[serde(default)]
     closed: bool,
-}
-
-/// One value for all machines of a group, or several values that are assigned in turn.
-#[derive(Debug, Deserialize)]
-#[serde(untagged)]
-enum Values {
-    One(String),
-    Several(Vec<String>),
 }
 
 #[derive(Debug, Deserialize)]
@@ -136,7 +129,7 @@ pub(super) fn parse_release(file: &str, text: &str) -> Result<Vec<Wanted>, PlanE
 /// If the file is invalid. The error names the line and the problem.
 pub fn parse(file: &str, text: &str, policy: Policy) -> Result<Given, PlanError> {
     let parsed: File = parse_file(file, text)?;
-    build(&parsed, policy).map_err(|wrong| wrong_line(file, wrong))
+    build(&parsed, text, policy).map_err(|wrong| wrong_line(file, wrong))
 }
 
 fn wrong_line(file: &str, (line, problem): Wrong) -> PlanError {
@@ -162,7 +155,7 @@ fn read<T, E: ToString>(
     read(&text.value).map_err(|why| (line(text), why.to_string()))
 }
 
-fn build(file: &File, policy: Policy) -> Result<Given, Wrong> {
+fn build(file: &File, text: &str, policy: Policy) -> Result<Given, Wrong> {
     let mut models = ModelNames::default();
     let mut snapshot = Snapshot::default();
     let machines = file.machines.iter().map(|one| one.value.count.unwrap_or(1));
@@ -175,7 +168,7 @@ fn build(file: &File, policy: Policy) -> Result<Given, Wrong> {
     for group in &file.machines {
         group
             .value
-            .add_to(line(group), &mut snapshot.machines, &mut models)?;
+            .add_to(line(group), text, &mut snapshot.machines, &mut models)?;
     }
     let machines = &mut snapshot.machines;
     machines.sort_by(|left, right| left.name.cmp(&right.name));
@@ -229,6 +222,7 @@ impl Group {
     fn add_to(
         &self,
         at: usize,
+        file: &str,
         machines: &mut Vec<Machine>,
         models: &mut ModelNames,
     ) -> Result<(), Wrong> {
@@ -255,17 +249,15 @@ impl Group {
             .price
             .map(|price| files::price(&price.to_string()).map_err(|error| error.to_string()));
         let price_milli = price.transpose().map_err(|why| (at, why))?;
+        let mut attributes = Vec::new();
+        for (name, values) in &self.attributes {
+            attributes.push((name, attribute::written(values, file)));
+        }
         for number in 0..count {
-            let value = |values: &Values| match values {
-                Values::One(value) => Some(value.clone()),
-                Values::Several(values) => {
-                    values.get(number as usize % values.len().max(1)).cloned()
-                }
-            };
-            let attributes = self
-                .attributes
-                .iter()
-                .filter_map(|(name, of)| Some((name.clone(), value(of)?)));
+            let attributes = attributes.iter().filter_map(|(name, values)| {
+                let value = values.get(number as usize % values.len().max(1))?;
+                Some((String::clone(name), String::from(*value)))
+            });
             machines.push(Machine {
                 name: match self.count {
                     Some(_) => format!("{}-{}", self.name, number + 1),

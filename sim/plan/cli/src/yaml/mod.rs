@@ -1,5 +1,6 @@
 //! Reads YAML files that users write: clusters, releases, machine types, growth and changes.
 
+mod attribute;
 mod changes;
 mod cloud;
 mod cluster;
