@@ -68,12 +68,23 @@ pub fn stream(source: Source, bytes: u64, name: &str) -> Response {
     let headers = answer.headers_mut();
     let kind = HeaderValue::from_static("application/octet-stream");
     headers.insert(header::CONTENT_TYPE, kind);
-    // As bytes, because a header that is made from a string must be ASCII.
-    let disposition = format!("attachment; filename={name}").into_bytes();
-    if let Ok(value) = HeaderValue::try_from(disposition) {
-        headers.insert(header::CONTENT_DISPOSITION, value);
-    }
+    headers.insert(header::CONTENT_DISPOSITION, disposition(name));
     answer
+}
+
+/// Names the file as in RFC 6266. Tasks choose the names, so they can contain any character.
+fn disposition(name: &str) -> HeaderValue {
+    let encoded = tepui_http::encoded(name);
+    let text = if encoded == name {
+        // As Mesos writes it.
+        format!("attachment; filename={name}")
+    } else {
+        // Some clients, such as curl, read only `filename`.
+        let quoted = name.replace(|c: char| c.is_control() || c == '"' || c == '\\', "_");
+        format!("attachment; filename=\"{quoted}\"; filename*=UTF-8''{encoded}")
+    };
+    // As bytes, because a header that is made from a string must be ASCII.
+    HeaderValue::try_from(text.into_bytes()).expect("it has no control characters")
 }
 
 type Source = Box<dyn Read + Send>;
@@ -154,10 +165,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_download_keeps_a_name_that_is_not_ascii() {
-        let answer = answer(file(b""), 0, "résumé.pdf").unwrap();
-        let named = &answer.headers()[header::CONTENT_DISPOSITION];
-        assert_eq!(named, "attachment; filename=résumé.pdf");
+    async fn a_download_keeps_a_name_with_any_characters() {
+        for (name, quoted, encoded) in [
+            ("résumé.pdf", "résumé.pdf", "r%C3%A9sum%C3%A9.pdf"),
+            ("a, b; c.txt", "a, b; c.txt", "a%2C%20b%3B%20c.txt"),
+            ("\"a\\\n", "_a__", "%22a%5C%0A"),
+        ] {
+            let answer = answer(file(b""), 0, name).unwrap();
+            let named = &answer.headers()[header::CONTENT_DISPOSITION];
+            let expected = format!("attachment; filename=\"{quoted}\"; filename*=UTF-8''{encoded}");
+            assert_eq!(named, &expected);
+        }
     }
 
     #[tokio::test]
