@@ -9,7 +9,6 @@ use crate::{MEMBER, SHELL, cannot};
 use std::ffi::OsStr;
 use std::fs::{self, Permissions};
 use std::io;
-use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use tepui_core::agent::gang;
@@ -108,20 +107,9 @@ fn shell_script(settings: &Settings) -> io::Result<Vec<u8>> {
     let mut script = b"#!/bin/sh\nexec".to_vec();
     for word in words.take_while(|word| *word != MEMBER.as_bytes()) {
         script.push(b' ');
-        script.extend(quoted(OsStr::from_bytes(word)));
+        let quoted = shlex::bytes::try_quote(word).expect("zero bytes separate the words");
+        script.extend_from_slice(&quoted);
     }
     script.extend(format!(" {SHELL} {} \"$@\"\n", settings.socket_name()).bytes());
     Ok(script)
-}
-
-fn quoted(word: &OsStr) -> Vec<u8> {
-    let mut text = vec![b'\''];
-    for byte in word.as_bytes() {
-        match byte {
-            b'\'' => text.extend(b"'\\''"),
-            other => text.push(*other),
-        }
-    }
-    text.push(b'\'');
-    text
 }

@@ -94,11 +94,8 @@ pub(super) fn command(arguments: &[OsString]) -> String {
 
 /// Quotes a command-line argument if a shell would otherwise interpret it.
 pub(super) fn quoted(word: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./,:=+@%".contains(c);
-    if !word.is_empty() && word.chars().all(is_plain) {
-        return word.to_owned();
-    }
-    format!("'{}'", word.replace('\'', "'\\''"))
+    let quoted = shlex::Quoter::new().allow_nul(true).quote(word);
+    quoted.expect("only a zero byte is an error").into_owned()
 }
 
 #[cfg(test)]
@@ -112,7 +109,7 @@ mod tests {
             "it's",
         ];
         let typed: Vec<OsString> = typed.iter().map(OsString::from).collect();
-        let expected = r"tepui plan fit --role '*' --shape cpus=1 'it'\''s'";
+        let expected = r#"tepui plan fit --role '*' --shape 'cpus=1' "it's""#;
         assert_eq!(command(&typed), expected);
     }
 }
