@@ -8,7 +8,6 @@ use serde_json::Value;
 use tepui_core::time::Wall;
 use tepui_jobs::{DefaultSize, Job};
 use tepui_services::{App, AppChange, Change, GroupUpdate};
-use tepui_workload::Defaults;
 
 /// Whether a definition is that of a job: it has a name and no id.
 #[must_use]
@@ -41,18 +40,7 @@ pub fn definitions(document: &Value) -> &[Value] {
 /// # Errors
 /// Each invalid field, with its path.
 pub fn app_or_group(definition: &Value) -> Result<(Change, Vec<String>), marathon::Error> {
-    app_or_group_with(definition, Defaults::NEWEST)
-}
-
-/// As [`app_or_group`], for a cluster with these defaults.
-///
-/// # Errors
-/// Each invalid field, with its path.
-pub fn app_or_group_with(
-    definition: &Value,
-    defaults: Defaults,
-) -> Result<(Change, Vec<String>), marathon::Error> {
-    let (change, hints) = marathon::read::definition(definition, defaults)?;
+    let (change, hints) = marathon::read::definition(definition)?;
     Ok((change, hints.into_list()))
 }
 
@@ -64,7 +52,7 @@ pub fn app_or_group_with(
 pub fn apps(document: &Value) -> Result<Vec<App>, marathon::Error> {
     let mut all = Vec::new();
     for definition in definitions(document) {
-        match marathon::read::definition(definition, Defaults::NEWEST)?.0 {
+        match marathon::read::definition(definition)?.0 {
             Change::Group { group, .. } => add_members(group, &mut all),
             Change::Apps { apps, .. } => {
                 for (_, change) in apps {
@@ -108,8 +96,8 @@ pub fn job_with_size(
     now: Wall,
 ) -> Result<Job, chronos::Error> {
     let defaults = size.map(chronos::read::Defaults::with_size);
-    let (job, _) = chronos::read::of_any_cluster(definition, defaults.unwrap_or_default(), now)?;
-    Ok(job)
+    let post = chronos::read::post(definition, &defaults.unwrap_or_default(), now)?;
+    Ok(Arc::unwrap_or_clone(post.job))
 }
 
 /// The definition of an app or a pod, without a version. [`apps`] reads it back.

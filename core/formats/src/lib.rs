@@ -25,8 +25,7 @@ pub mod short;
 mod task_id;
 
 pub use files::{
-    app_or_group, app_or_group_with, apps, definitions, is_job, job, job_with_size, write_app,
-    write_job,
+    app_or_group, apps, definitions, is_job, job, job_with_size, write_app, write_job,
 };
 pub use hints::Hints;
 pub use moves::{Move, stage_moves};

@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use tepui_core::agent::gang as protocol;
 use tepui_core::model::CommandInfo;
 use tepui_core::resources::Scalar;
-use tepui_workload::{ContainerKind, Defaults, Needs, Network, Placement, TaskSpec};
+use tepui_workload::{ContainerKind, Conventions, Needs, Network, Placement, TaskSpec};
 
 /// The most hosts of one gang. The first member has up to three sockets for each.
 pub const HOSTS_MAX: usize = 256;
@@ -115,7 +115,7 @@ pub fn tasks(spec: &TaskSpec, gang: &Gang<'_>, placements: &[Placement]) -> Vec<
 fn as_member(spec: &TaskSpec, gang: &Gang<'_>) -> TaskSpec {
     let mut task = spec.clone();
     // The member program expects that the stop signal also reaches its children.
-    task.defaults = Defaults::V0_3;
+    task.conventions = Conventions::Mesos;
     task.command.shell = false;
     task.command.value = protocol::PROGRAM.into();
     task.command.arguments = script(&spec.command);

@@ -9,7 +9,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::model::FrameworkInfo;
 use tepui_core::resources::Role;
-use tepui_workload::{DefaultUser, Defaults};
+use tepui_workload::{Conventions, DefaultUser};
 
 /// The scheduler's settings. Marathon's name for each is given in parentheses.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -58,11 +58,12 @@ pub struct Config {
     /// retention time is over, in order to use their disk space.
     #[serde(default)]
     pub reclaim: Reclaim,
-    /// The release whose defaults apply.
-    #[serde(default)]
-    pub defaults: Defaults,
-    /// The TCP ports on which apps may make load balancers listen. Without a list, `defaults`
-    /// decides: 0.3 allows all ports, and 0.4 all but the system ports and Tepui's own.
+    /// The conventions with which the apps of release 0.4.0 or earlier ran. A leader takes them
+    /// from the stored settings, so this value counts only without those, as in an export.
+    #[serde(default, rename = "defaults")]
+    pub earlier_conventions: Conventions,
+    /// The TCP ports on which apps may make load balancers listen. Without a list, those are all
+    /// but the system ports and Tepui's own.
     #[serde(default)]
     pub publishable_ports: Option<PortList>,
     /// How much space the named volumes of groups may have.
@@ -112,6 +113,8 @@ impl VolumeLimits {
 pub enum Reclaim {
     /// Like `ByPermission`, but also for an app whose authors are not recorded. This is for
     /// insecure clusters, in which every caller may wipe every volume.
+    ///
+    /// Settings that were stored without this choice mean this one.
     #[default]
     Always,
     /// Only apps whose authors have the permission to wipe those volumes.
@@ -136,11 +139,11 @@ impl Default for Config {
             versions_max: 50,
             deployments_max: 20_000,
             user: DefaultUser::Framework,
-            keep_volumes: Duration::ZERO,
+            keep_volumes: Duration::from_hours(7 * 24),
             framework: None,
             new_groups_enforce_roles: false,
-            reclaim: Reclaim::default(),
-            defaults: Defaults::default(),
+            reclaim: Reclaim::Never,
+            earlier_conventions: Conventions::Mesos,
             publishable_ports: None,
             volume_limits: VolumeLimits::default(),
             is_trial: false,

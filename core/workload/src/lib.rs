@@ -51,11 +51,11 @@ pub use agent::Agent;
 pub use constraint::{Census, Condition, Constraint, ConstraintError, Operator};
 pub use definition::{
     ARGUMENT_BYTES_MAX, CheckPort, CheckResult, ConfigFile, Container, ContainerKind,
-    ContainerOptions, DefaultUser, Defaults, Discovery, DiskKind, ExtraHost, Fetch, FileAccess,
+    ContainerOptions, Conventions, DefaultUser, Discovery, DiskKind, ExtraHost, Fetch, FileAccess,
     GroupMember, GroupSpec, HealthCheck, Limit, LinuxInfo, Mount, NamedNetwork, Network,
     OptionProblem, PersistentVolume, Port, Probe, Protocol, ResourceLimits, SERVICE_PORT_LABEL,
     Sealed, SecretVersions, Secrets, SharedDirectory, Surroundings, TaskAmounts, TaskSpec, Tmpfs,
-    Ulimit, UnknownDefaults, Volume, VolumeSource, command, port_variables, variable_name,
+    Ulimit, Volume, VolumeSource, command, default_kill_grace, port_variables, variable_name,
 };
 pub use entries::{entries_below, put_entry};
 pub use kills::Kills;

@@ -1,6 +1,6 @@
 //! The named volumes as a scheduler of jobs sees them.
 
-use crate::{Constraint, Mount, Operator, TaskSpec};
+use crate::{Constraint, Mount, TaskSpec};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -102,14 +102,12 @@ impl KnownVolumes {
 }
 
 impl Constraint {
-    /// A constraint that no agent satisfies. Work with mounts is stored with it, because release
-    /// 0.3.0 skips the mounts, and would otherwise run that work without its data.
-    #[must_use]
-    pub fn needs_named_volumes() -> Constraint {
-        Constraint {
-            field: String::from("named-volumes"),
-            operator: Operator::Is,
-            value: Some(String::from("need-tepui-0.4")),
-        }
+    /// Removes the constraint with which release 0.4.0 stored work that mounts named volumes. No
+    /// agent satisfies it. Call this only for work that still has its mounts: release 0.3.0 dropped
+    /// them when it stored the work again, and such work must not run without its data.
+    pub fn remove_guard(constraints: &mut Vec<Constraint>) {
+        constraints.pop_if(|last| {
+            last.field == "named-volumes" && last.value.as_deref() == Some("need-tepui-0.4")
+        });
     }
 }

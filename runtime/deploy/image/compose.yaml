@@ -16,7 +16,7 @@ x-part: &part
 x-daemon: &daemon {<<: *part, cap_drop: [ALL]}
 x-master: &master
   <<: *daemon
-  command: master --offer_timeout=30secs --hold_timeout=5mins --agent_order=gpupacking
+  command: master
 x-agent: &agent {<<: *part, privileged: true}
 
 services:
@@ -49,12 +49,12 @@ services:
     volumes: ["agent2:/var/lib/tepui"]
   service:
     <<: *daemon
-    command: service --cron=10.248.0.32:4400 --mesos_role=services --keep_volumes=7days --reclaim_volumes=false --require_balance_permission=true --defaults=0.4
+    command: service --cron=10.248.0.32:4400 --mesos_role=services
     networks: {default: {ipv4_address: 10.248.0.31}}
     ports: ["127.0.0.1:8080:8080"]
   cron:
     <<: *daemon
-    command: cron --mesos_role=batch --defaults=0.4
+    command: cron --mesos_role=batch
     networks: {default: {ipv4_address: 10.248.0.32}}
     ports: ["127.0.0.1:4400:4400"]
 

@@ -69,8 +69,6 @@ pub struct Routing {
     pub drain_timeout: Option<Duration>,
     /// The app's service ports that must not be opened.
     pub closed_ports: BTreeSet<u16>,
-    /// Whether `X-Real-IP` is always replaced on published routes.
-    pub replaces_real_ip: bool,
 }
 
 /// An entry of an app's `publish`.

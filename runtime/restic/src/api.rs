@@ -105,7 +105,8 @@ pub struct Command {
     pub text: String,
     /// How long it may run.
     pub timeout_seconds: u32,
-    /// Whether a backup fails with any part of a pipeline, and leaves other volumes their space.
+    /// Without this, an agent of release 0.4.0 overlooks a failure inside a pipeline. Later ones
+    /// do not read it.
     #[serde(default)]
     pub is_strict: bool,
 }

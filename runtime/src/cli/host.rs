@@ -26,7 +26,6 @@ mod units;
 
 pub use init::{Flags as InitFlags, run as init};
 pub use join::{Flags as JoinFlags, run as join};
-pub(super) use shared::flags_of_new_cluster;
 
 use clap::{Args, ValueEnum};
 use components::Host;

@@ -27,12 +27,3 @@ pub fn add_to(schedulers: Schedulers) -> Schedulers {
         .with_replicated::<operator::SiteOperator>("site")
         .with_replicated::<operator::MountingJobs>("site_jobs")
 }
-
-/// The defaults of a simulated cluster: those of a new one in half of the runs.
-fn draw_defaults(rng: &tepui_core::rng::Rng) -> tepui_workload::Defaults {
-    if rng.fork("defaults").chance(1, 2) {
-        tepui_workload::Defaults::NEWEST
-    } else {
-        tepui_workload::Defaults::default()
-    }
-}

@@ -21,7 +21,7 @@ use tepui_sim::scenario::{
 use tepui_sim_workloads::own::{
     AppOrder, AppScript, AppSettings, ExistingInstances, NetworkHosts, VolumeAction, VolumeOrder,
 };
-use tepui_workload::{Defaults, SecretVersions};
+use tepui_workload::SecretVersions;
 
 /// The defaults of the steps that move or restore a volume.
 const COPY_TAKES: Duration = Duration::from_secs(5);
@@ -38,8 +38,6 @@ pub fn apps(json: &Value) -> Result<Vec<App>, DefinitionError> {
 /// Reads and validates the definitions of one scenario, in the order in which they are listed.
 struct Reader {
     validator: Services,
-    /// Decides which keys take effect.
-    defaults: Defaults,
     /// The ids of all apps that were read so far.
     names: Vec<String>,
     /// The full names of all named volumes so far.
@@ -63,7 +61,7 @@ impl Reader {
         let mut apps = Vec::new();
         let mut singles = Vec::new();
         for source in sources {
-            let read = marathon::read::definition(&source.json, self.defaults);
+            let read = marathon::read::definition(&source.json);
             let (mut change, mut hints) = read.map_err(|why| source.error(&why.to_string()))?;
             change.each_app(&mut |app| {
                 hints.extend(app.autoscale.map(|_| {
@@ -224,10 +222,7 @@ pub(crate) fn logic(
     entry: &Apps,
     directory: &Path,
 ) -> Result<ReplicatedLogic, BadSetting> {
-    let with = |keys: Defaults| script(scenario, entry, directory, keys);
-    // Files from before 0.4.0 may use its keys for something else.
-    let script = with(Defaults::NEWEST).or_else(|why| with(Defaults::V0_3).map_err(|_| why));
-    let script = script.map_err(bad)?;
+    let script = script(scenario, entry, directory).map_err(bad)?;
     let settings = apply(&AppSettings::of(&script.config), &entry.settings)?;
     Ok(settings.logic(script))
 }
@@ -240,32 +235,27 @@ fn validator_with_network(config: &Config) -> Services {
     services
 }
 
-/// `keys` decides which keys take effect if neither the scenario nor its snapshot does.
-fn script(
-    scenario: &Scenario,
-    entry: &Apps,
-    directory: &Path,
-    keys: Defaults,
-) -> Result<AppScript, String> {
+fn script(scenario: &Scenario, entry: &Apps, directory: &Path) -> Result<AppScript, String> {
     let copy = Copy::of(scenario)?;
     let copied_config = copy.as_ref().and_then(Copy::config);
-    let defaults = match &entry.defaults {
-        Some(text) => Some(text.parse().map_err(|why| format!("defaults: {why}"))?),
-        None => copied_config.as_ref().map(|config| config.defaults),
-    };
-    let mut config = match copied_config {
+    if let Some(text) = &entry.defaults
+        && !["0.3", "0.3.0", "0.4", "0.4.0"].contains(&text.as_str())
+    {
+        return Err(String::from(
+            "defaults: all clusters have one behaviour, so remove this key",
+        ));
+    }
+    let config = match copied_config {
         Some(config) => config,
         None => Config {
             role: Role::new(&entry.role).map_err(|why| format!("role: {why}"))?,
             ..Config::default()
         },
     };
-    config.defaults = defaults.unwrap_or_default();
     let copied = copy.as_ref().and_then(|copy| copy.services.clone());
     let copied_ids = copy.as_ref().map_or_else(Vec::new, Copy::ids);
     let mut reader = Reader {
         validator: copied.unwrap_or_else(|| validator_with_network(&config)),
-        defaults: defaults.unwrap_or(keys),
         names: copied_ids.iter().map(PathId::to_string).collect(),
         volumes: BTreeSet::new(),
         domains: BTreeMap::new(),

@@ -161,9 +161,7 @@ impl Copy {
                 command: has_command.then(|| CommandInfo::shell("program")),
                 data: Arc::default(),
                 labels: Vec::from_iter(task.group.map(label_of)),
-                kill_grace: services
-                    .zip(app)
-                    .and_then(|(all, app)| all.config().kill_grace(app)),
+                kill_grace: services.zip(app).and_then(|(_, app)| app.grace_period()),
                 verbatim: Arc::default(),
                 mounts: Vec::new(),
             });

@@ -58,7 +58,7 @@ impl Script {
             Duration::from_secs(limit).min(Submission::TIME_LIMIT_MAX)
         });
         let owner = format!("user-{}", job.user);
-        let template = definition.template(Config::default().defaults);
+        let template = definition.template();
         let mut submission = Submission::new("logged", &owner, template);
         submission.hosts = hosts;
         submission

@@ -36,8 +36,7 @@ pub struct Apps {
     /// For each domain, the time at which its first certificate expires. The scheduler renews an
     /// automatic certificate, unless the CA or all load balancers are down.
     pub certificates_expire: BTreeMap<String, Span>,
-    /// The cluster's `defaults`, `"0.3"` or `"0.4"`. The default is that of the snapshot. Without
-    /// one, all keys take effect, and apps otherwise behave as with `"0.3"`.
+    /// A switch of release 0.4.0. With either value, the scenario runs as an upgraded cluster does.
     pub defaults: Option<String>,
     /// Overrides for the scheduler's `min_uptime`, `drain` and `launch_timeout`.
     pub settings: Settings,

@@ -22,6 +22,9 @@ use tepui_core::resources::{Attributes, Resources, Role};
 use tepui_core::rng::Rng;
 use tepui_core::{agent, executor, log, master};
 
+/// Stands for an `agent_failover_timeout` that the scenario has not set.
+const AUTOMATIC: Option<std::time::Duration> = Some(std::time::Duration::MAX);
+
 /// The configurations of a simulated cluster's masters, which run either only the replicated log or
 /// the complete master.
 #[derive(Clone, Debug)]
@@ -304,7 +307,19 @@ impl Builder<'_> {
             if let Some(order) = cluster.agent_order {
                 base.leading.agent_order = order;
             }
-            let config: master::Config = self.vary(what, &base, &cluster.master, |v| &v.master)?;
+            if initial.is_none() {
+                base.leading.agent_failover_timeout = AUTOMATIC;
+            }
+            let mut config: master::Config =
+                self.vary(what, &base, &cluster.master, |v| &v.master)?;
+            let leading = &mut config.leading;
+            if leading.agent_failover_timeout == AUTOMATIC {
+                // As with a master's flags, a given `agent_reregister_timeout` is not shortened.
+                let is_given =
+                    leading.agent_reregister_timeout != base.leading.agent_reregister_timeout;
+                leading.agent_failover_timeout =
+                    (!is_given).then(|| leading.automatic_failover_timeout());
+            }
             config.validate().map_err(|why| self.bad(what, why))?;
             configs.push(config);
         }

@@ -23,7 +23,7 @@ use tepui_core::scheduler::replicated::{Entries, Replicated, Step};
 use tepui_core::time::{Now, Time, Wall};
 use tepui_export::{Agent, AgentState, Apps, Daemon, Export, Framework, Scheduler, Task};
 use tepui_services::{App, Change, Config, Output, PathId, Request, Services};
-use tepui_workload::{Defaults, SecretVersions};
+use tepui_workload::SecretVersions;
 
 pub use definitions::{
     app, constrained, group, path, published, put, scale, with_mount, with_port, with_volume,
@@ -128,14 +128,7 @@ impl Cluster {
     /// Creates agents with these CPUs and racks. An empty name means no rack.
     #[must_use]
     pub fn with_racks(agents: &[(u32, &str)]) -> Cluster {
-        Cluster::with_defaults(agents, Defaults::default())
-    }
-
-    /// Like [`Self::with_racks`], with these defaults for the scheduler.
-    #[must_use]
-    pub fn with_defaults(agents: &[(u32, &str)], defaults: Defaults) -> Cluster {
         let config = Config {
-            defaults,
             role: role(),
             min_uptime: Duration::ZERO,
             ..Config::default()

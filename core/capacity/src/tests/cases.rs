@@ -397,20 +397,16 @@ fn an_app_on_every_agent_cannot_be_upgraded_on_a_deactivated_one() {
 #[test]
 fn new_volumes_are_predicted_where_the_scheduler_puts_them() {
     use crate::available::{Arrival, Available};
-    use tepui_workload::Defaults;
-    for defaults in [Defaults::V0_3, Defaults::V0_4] {
-        let mut cluster = Cluster::with_defaults(&[(4, ""), (5, ""), (6, "")], defaults);
-        let db = |id, instances| with_volume(app(id, instances, 1.0), 100);
-        cluster.deploy(&put(&[db("/a", 1), db("/b", 0), db("/c", 0)]));
-        let export = cluster.export();
-        let capacity = Capacity::of(&export).expect("whole");
-        let mut available = Available::new(&capacity.agents);
-        for (id, work) in ["/b", "/c"].into_iter().zip(&capacity.apps[1..]) {
-            let predicted = available.place(work, 1, Arrival::Together);
-            cluster.deploy(&scale(id, 1));
-            assert_eq!(predicted[0].id, agent_id(cluster.agent_of(id)), "{id}");
-        }
-        let is_spread = cluster.agent_of("/a") != cluster.agent_of("/c");
-        assert_eq!(is_spread, defaults.has_0_4());
+    let mut cluster = Cluster::with_racks(&[(4, ""), (5, ""), (6, "")]);
+    let db = |id, instances| with_volume(app(id, instances, 1.0), 100);
+    cluster.deploy(&put(&[db("/a", 1), db("/b", 0), db("/c", 0)]));
+    let export = cluster.export();
+    let capacity = Capacity::of(&export).expect("whole");
+    let mut available = Available::new(&capacity.agents);
+    for (id, work) in ["/b", "/c"].into_iter().zip(&capacity.apps[1..]) {
+        let predicted = available.place(work, 1, Arrival::Together);
+        cluster.deploy(&scale(id, 1));
+        assert_eq!(predicted[0].id, agent_id(cluster.agent_of(id)), "{id}");
     }
+    assert_ne!(cluster.agent_of("/a"), cluster.agent_of("/c"));
 }

@@ -251,7 +251,6 @@ It has the same keys as {link}."
             keys.retain(|key, _| key != "sealedEnv" && key != "sealedFiles");
         }
         if self.kind == Kind::Job {
-            // Not `tepui_formats::job`, which ignores an invalid value of a key that 0.3.0 ignored.
             use tepui_formats::chronos::read::{Defaults, post};
             let read = post(&definition, &Defaults::default(), Wall::default());
             read.map_err(|error| error.to_string())?;

@@ -164,6 +164,9 @@ fn task(job: &Job, default_user: &str) -> Value {
         "executorFlags": job.executor_flags,
         "taskInfoData": job.task_data,
     });
+    if let Some(conventions) = job.conventions {
+        shown["conventions"] = json!(conventions.name());
+    }
     if let Some(described) = &job.container {
         shown["container"] = container(described, &job.network);
         for (key, value) in crate::options::keys(&described.options) {

@@ -8,7 +8,9 @@ use alloc::string::{String, ToString};
 use alloc::vec;
 use alloc::vec::Vec;
 use serde_json::Value;
-use tepui_workload::{ConfigFile, ContainerOptions, ExtraHost, FileAccess, Sealed, Tmpfs, Ulimit};
+use tepui_workload::{
+    ConfigFile, ContainerOptions, Conventions, ExtraHost, FileAccess, Sealed, Tmpfs, Ulimit,
+};
 
 /// Overwrites each option whose key the object `json` has. `null` restores an option's default.
 pub(crate) fn apply(json: &Field<'_>, options: &mut ContainerOptions) {
@@ -48,13 +50,18 @@ pub(crate) fn apply(json: &Field<'_>, options: &mut ContainerOptions) {
     set(json, "enforceVolumeSize", enforces_volume_size, flag);
     set(json, "sealed", sealed, self::sealed);
     for key in ["sealedEnv", "sealedFiles"] {
-        let plain = json.added_in_0_4(key);
+        let plain = json.at(key);
         if !plain.is_empty() {
             plain.invalid(
                 "must be encrypted before it reaches a scheduler: deploy this app with `tepui run`",
             );
         }
     }
+}
+
+/// Reads the key `conventions` of an app, a pod or a job.
+pub(crate) fn conventions(json: &Field<'_>) -> Option<Conventions> {
+    json.at("conventions").choice(&Conventions::NAMES)
 }
 
 fn sealed(field: &Field<'_>) -> Option<Sealed> {
@@ -72,7 +79,7 @@ fn hostname(field: &Field<'_>) -> Option<String> {
 }
 
 fn set<T: Default>(json: &Field<'_>, key: &str, option: &mut T, read: fn(&Field<'_>) -> T) {
-    let field = json.added_in_0_4(key);
+    let field = json.at(key);
     if !field.is_missing() {
         *option = read(&field);
     } else if json.value().get(key).is_some_and(Value::is_null) {

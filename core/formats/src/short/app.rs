@@ -6,7 +6,7 @@ use crate::marathon::read::IMAGE_CHECK;
 use alloc::format;
 use serde_json::{Value, json};
 use tepui_services::{App, Problem};
-use tepui_workload::{Defaults, Network};
+use tepui_workload::Network;
 
 /// The short keys that become parts of `container`, each with the part that it replaces in a
 /// partial update.
@@ -20,9 +20,8 @@ const CONTAINER_KEYS: [(&str, &str); 5] = [
 
 /// Expands the keys that a request sets in `app`. In a partial update, `app` is the current
 /// definition, and a short key changes only its own part of that.
-pub(crate) fn expand_onto(keys: &Value, app: &App, defaults: Defaults) -> Expanded {
+pub(crate) fn expand_onto(keys: &Value, app: &App) -> Expanded {
     let mut expanded = Expanded::new(Kind::App, keys);
-    expanded.defaults = defaults;
     if keys.is_object() {
         expanded.app(Some(app));
     }
@@ -201,16 +200,12 @@ impl Expanded {
             }
             _ => return self.ignore("health", FORMS),
         };
-        let is_of_0_4 = check["protocol"] == "COMMAND" && !given["cmd"].is_string();
-        if is_of_0_4 && !self.defaults.has_0_4() {
-            return self.ignore("health", Defaults::HOW_TO_ENABLE);
-        }
         // With Marathon's defaults, a new instance would wait 15 seconds for its first check, and a
         // minute for the second.
         check["delaySeconds"] = json!(0);
         check["intervalSeconds"] = json!(3);
         // An image that sets no timeout for its check expects Docker's default of 30 seconds.
-        let is_of_image = check["command"]["value"] == IMAGE_CHECK && is_of_0_4;
+        let is_of_image = check["command"]["value"] == IMAGE_CHECK && !given["cmd"].is_string();
         check["timeoutSeconds"] = json!(if is_of_image { 30 } else { 5 });
         check["maxConsecutiveFailures"] = json!(10);
         self.put("health", "/healthChecks", json!([check]));

@@ -14,7 +14,6 @@ use alloc::vec::Vec;
 use serde_json::Value;
 use tepui_core::time::Wall;
 use tepui_services::{App, AppChange, Change, GroupUpdate, Mode, PathId, Problem};
-use tepui_workload::Defaults;
 
 impl Expanded {
     /// The reasons for which a scheduler refuses the long form as a new definition, apart from
@@ -22,14 +21,8 @@ impl Expanded {
     /// existing one. `now` is the start of a job without a schedule.
     #[must_use]
     pub fn problems(&self, now: Wall) -> Vec<Problem> {
-        let found = self.problems_with(Defaults::NEWEST, now);
-        // A cluster with older defaults ignores the newer keys, so only its scheduler can tell.
-        let is_new = self.kind == Kind::Group && read::has_only_volumes(&self.definition);
-        if found.is_empty() || (!is_new && self.problems_with(Defaults::V0_3, now).is_empty()) {
-            return Vec::new();
-        }
         let mut problems = Vec::new();
-        for Problem { path, message } in found {
+        for Problem { path, message } in self.problems_of_long_form(now) {
             let problem = Problem::new(self.origin(&path), message);
             // One short entry can become several long ones, with the same problem.
             if !problems.contains(&problem) {
@@ -39,10 +32,10 @@ impl Expanded {
         problems
     }
 
-    fn problems_with(&self, defaults: Defaults, now: Wall) -> Vec<Problem> {
+    fn problems_of_long_form(&self, now: Wall) -> Vec<Problem> {
         match self.kind {
-            Kind::Job => Vec::from_iter(job_problem(&self.definition, defaults, now)),
-            _ => match self.read_in_marathon(defaults) {
+            Kind::Job => Vec::from_iter(job_problem(&self.definition, now)),
+            _ => match self.read_in_marathon() {
                 Ok(problems) | Err(marathon::Error::Invalid(problems)) => problems,
                 Err(marathon::Error::WrongTypes(all)) => {
                     all.into_iter().map(|one| self.describe(one)).collect()
@@ -65,13 +58,12 @@ impl Expanded {
         }
     }
 
-    fn read_in_marathon(&self, defaults: Defaults) -> Result<Vec<Problem>, marathon::Error> {
+    fn read_in_marathon(&self) -> Result<Vec<Problem>, marathon::Error> {
         let hints = &mut Hints::default();
         let json = &self.definition;
         let mut problems = Vec::new();
         if self.kind == Kind::Group {
             let context = read::GroupContext {
-                defaults,
                 is_complete: true,
                 existing: Some(&BTreeSet::new()),
             };
@@ -83,8 +75,8 @@ impl Expanded {
             return Ok(problems);
         }
         let (_, change) = match self.kind {
-            Kind::Pod => read::new_pod(json, None, defaults, hints)?,
-            _ => read::new_app(json, defaults, hints)?,
+            Kind::Pod => read::new_pod(json, None, hints)?,
+            _ => read::new_app(json, hints)?,
         };
         if let AppChange::Replace(app) = change {
             add_of_app(Arc::unwrap_or_clone(app), "", &mut problems);
@@ -140,12 +132,8 @@ fn add_of_app(app: App, place: &str, problems: &mut Vec<Problem>) {
     }
 }
 
-fn job_error(definition: &Value, release: Defaults, now: Wall) -> Option<String> {
-    let defaults = chronos::read::Defaults {
-        release,
-        ..chronos::read::Defaults::default()
-    };
-    match chronos::read::post(definition, &defaults, now) {
+fn job_error(definition: &Value, now: Wall) -> Option<String> {
+    match chronos::read::post(definition, &chronos::read::Defaults::default(), now) {
         Ok(post) => post.job.validate().err().map(|error| error.to_string()),
         Err(chronos::Error::Unnamed(why) | chronos::Error::Invalid { why, .. }) => Some(why),
     }
@@ -153,15 +141,15 @@ fn job_error(definition: &Value, release: Defaults, now: Wall) -> Option<String>
 
 /// The errors of jobs have no paths. So the key at fault is the one without which the error
 /// disappears.
-fn job_problem(definition: &Value, release: Defaults, now: Wall) -> Option<Problem> {
+fn job_problem(definition: &Value, now: Wall) -> Option<Problem> {
     /// More than the keys that a job has.
     const KEYS_MAX: usize = 64;
-    let error = job_error(definition, release, now)?;
+    let error = job_error(definition, now)?;
     let mut suspect = None;
     for key in definition.as_object()?.keys().take(KEYS_MAX) {
         let mut without = definition.clone();
         without.as_object_mut()?.remove(key);
-        match job_error(&without, release, now) {
+        match job_error(&without, now) {
             None => return Some(Problem::new(format!("/{key}"), error)),
             // Every job needs these two keys, so their absence is an error of its own.
             Some(other) if other != error && key != "name" && key != "command" => {

@@ -21,7 +21,6 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use serde_json::{Map, Value, json};
 use tepui_services::Problem;
-use tepui_workload::Defaults;
 
 /// What a definition defines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,8 +55,6 @@ pub struct Expanded {
     declares_secrets: bool,
     /// The `secrets` of the app that a partial update changes.
     inherited_secrets: Map<String, Value>,
-    /// The defaults of the cluster, or the newest ones if they are unknown.
-    defaults: Defaults,
 }
 
 /// Expands the short forms in a definition.
@@ -128,7 +125,6 @@ impl Expanded {
             uses_secrets: false,
             declares_secrets: !is_blank(&definition["secrets"]),
             inherited_secrets: Map::new(),
-            defaults: Defaults::NEWEST,
         }
     }
 

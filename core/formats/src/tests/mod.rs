@@ -77,9 +77,7 @@ fn an_error_has_paths_and_a_text_for_people() {
 fn only_what_agents_refuse_is_an_obstacle() {
     let hints = |image: &str| {
         let app = json!({ "id": "a", "tty": true, "container": { "docker": { "image": image } } });
-        marathon::read::definition(&app, tepui_workload::Defaults::NEWEST)
-            .unwrap()
-            .1
+        marathon::read::definition(&app).unwrap().1
     };
     assert_eq!(hints("nginx").obstacle(), None);
     assert_eq!(hints("nginx").into_list().len(), 1);

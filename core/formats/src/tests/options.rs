@@ -6,7 +6,7 @@ use alloc::string::{String, ToString};
 use serde_json::{Value, json};
 use tepui_core::time::Wall;
 use tepui_services::AppChange;
-use tepui_workload::Defaults;
+use tepui_workload::Conventions;
 
 /// Every option but `command`, in spellings that differ from the canonical ones.
 fn options() -> Value {
@@ -94,18 +94,25 @@ fn a_partial_update_changes_only_the_options_that_it_names() {
 }
 
 #[test]
-fn older_defaults_ignore_the_keys_whatever_their_values() {
-    for key in crate::options::KEYS {
-        let mut hints = Hints::default();
-        let definition = json!({ "id": "/a", "cmd": "x", key: { "of": ["another program"] } });
-        let (_, AppChange::Replace(app)) =
-            new_app(&definition, Defaults::V0_3, &mut hints).unwrap()
-        else {
-            panic!("{key}");
-        };
-        assert_eq!(app.container, None, "{key}");
-        let hint = hints.into_list().concat();
-        assert!(hint.starts_with(&format!("{key} is ignored")), "{hint}");
+fn conventions_are_read_back_as_they_are_written() {
+    let app = read(&json!({ "image": "i", "conventions": "mesos" })).unwrap();
+    assert_eq!(app.conventions, Some(Conventions::Mesos));
+    assert_eq!(crate::write_app(&app)["conventions"], "mesos");
+    assert!(read(&json!({ "image": "i", "conventions": "podman" })).is_err());
+}
+
+#[test]
+fn a_value_that_is_meant_for_another_program_is_refused() {
+    for keys in [
+        json!({ "backup": true }),
+        json!({ "backup": { "keepDaily": 7 } }),
+        json!({ "backup": "s3://bucket/db" }),
+        json!({ "timeouts": 30 }),
+        json!({ "workdir": { "of": "another program" } }),
+    ] {
+        let mut app = keys.clone();
+        app["image"] = json!("i");
+        assert!(read(&app).is_err(), "{keys}");
     }
 }
 

@@ -2,7 +2,6 @@
 
 use super::*;
 use tepui_services::{PathId, Routing};
-use tepui_workload::Defaults;
 
 const KEYS: [&str; 3] = ["publish", "allowFrom", "timeouts"];
 
@@ -147,39 +146,5 @@ fn an_error_names_the_key_and_what_is_valid() {
         let keys: Value = serde_json::from_str(keys).unwrap();
         let error = read(&keys).unwrap_err().to_string();
         assert!(error.contains(wanted), "{keys}: {error}");
-    }
-}
-
-#[test]
-fn an_older_cluster_ignores_values_that_are_meant_for_another_program() {
-    let read_with = |defaults, keys: &Value| {
-        let problems = Problems::with(defaults);
-        let mut app = App::new(PathId::root());
-        marathon::read::apply_routing(&problems.root(keys), &mut app);
-        problems.or(app.routing)
-    };
-    for keys in [
-        json!({ "timeouts": 30 }),
-        json!({ "timeouts": { "connect": 5 } }),
-        json!({ "publish": true }),
-        json!({ "publish": ["8080:80"] }),
-        json!({ "publish": { "channel": "stable" } }),
-        json!({ "allowFrom": ["10.0.0.0/8", "192.0.2.1"] }),
-        json!({ "allowFrom": true }),
-    ] {
-        let ignored = Some(Routing::default());
-        assert_eq!(read_with(Defaults::V0_3, &keys).ok(), ignored, "{keys}");
-        assert_ne!(read_with(Defaults::V0_4, &keys).ok(), ignored, "{keys}");
-    }
-    for keys in [
-        complete(),
-        json!({ "timeouts": { "idleSeconds": 5, "response": 1 } }),
-        json!({ "publish": { "host": "a.example", "port": 80 } }),
-        json!({ "publish": ["a.example", 80] }),
-        json!({ "allowFrom": ["10.0.0.0/8", "blog"] }),
-        json!({ "allowFrom": "192.0.2.1" }),
-    ] {
-        let [older, new] = [Defaults::V0_3, Defaults::V0_4].map(|one| read_with(one, &keys).ok());
-        assert_eq!(older, new, "{keys}");
     }
 }

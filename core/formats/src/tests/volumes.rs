@@ -3,14 +3,13 @@
 use super::short::mistakes;
 use crate::marathon::write::{group_volumes, object};
 use crate::short::Kind;
-use crate::{app_or_group_with, apps, write_app};
+use crate::{app_or_group, apps, write_app};
 use alloc::string::String;
 use serde_json::{Value, json};
 use tepui_services::{Change, GroupUpdate, UnreachableStrategy};
-use tepui_workload::Defaults;
 
-fn read(definition: &Value, defaults: Defaults) -> (GroupUpdate, String) {
-    match app_or_group_with(definition, defaults).unwrap() {
+fn read(definition: &Value) -> (GroupUpdate, String) {
+    match app_or_group(definition).unwrap() {
         (Change::Group { group, .. }, hints) => (group, hints.join("\n")),
         other => panic!("{other:?}"),
     }
@@ -31,7 +30,7 @@ fn volumes_and_mounts_are_read_back_as_they_are_written() {
     ]);
     let definition = shop(&volumes, &mounts);
     assert_eq!(mistakes(Kind::Group, &definition), "");
-    let (group, hints) = read(&definition, Defaults::NEWEST);
+    let (group, hints) = read(&definition);
     assert_eq!(hints, "");
     let volumes = group.volumes.unwrap();
     assert_eq!(
@@ -44,7 +43,7 @@ fn volumes_and_mounts_are_read_back_as_they_are_written() {
         json.put("id", "/shop");
         group_volumes(json, &volumes);
     });
-    let (again, _) = read(&serde_json::from_slice(&written).unwrap(), Defaults::NEWEST);
+    let (again, _) = read(&serde_json::from_slice(&written).unwrap());
     assert_eq!((again.volumes, again.apps), (Some(volumes), None));
 
     let db = &group.apps.unwrap()[0];
@@ -113,23 +112,7 @@ fn a_relative_host_path_keeps_its_meaning_with_a_warning() {
     let mut definition = shop(&json!({ "data": {} }), &Value::Null);
     let volume = json!({ "containerPath": "/d", "hostPath": "data", "mode": "RW" });
     definition["apps"][0]["container"] = json!({ "volumes": [volume] });
-    let (group, hints) = read(&definition, Defaults::NEWEST);
+    let (group, hints) = read(&definition);
     assert!(!group.apps.unwrap()[0].has_mounts());
     assert!(hints.contains("NOT the group's volume"), "{hints}");
-}
-
-#[test]
-fn an_older_cluster_ignores_volumes_that_no_app_mounts() {
-    let volumes = json!({ "data": { "driver": "nfs" } });
-    let (group, hints) = read(&shop(&volumes, &Value::Null), Defaults::V0_3);
-    assert_eq!(group.volumes, None);
-    assert!(hints.starts_with("volumes is ignored"), "{hints}");
-
-    let mut inner = shop(&Value::Null, &json!({ "volume": "data", "path": "/d" }));
-    inner["id"] = json!("back");
-    let outer = json!({ "id": "shop", "volumes": { "data": null }, "groups": [inner] });
-    assert_eq!(mistakes(Kind::Group, &outer), "");
-    let (group, hints) = read(&outer, Defaults::V0_3);
-    assert_eq!((group.volumes.unwrap().len(), &*hints), (1, ""));
-    assert_eq!(group.groups.unwrap()[0].volumes, Some([].into()));
 }

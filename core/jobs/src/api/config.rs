@@ -4,7 +4,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::model::FrameworkInfo;
 use tepui_core::resources::Scalar;
-use tepui_workload::{DefaultUser, Defaults};
+use tepui_workload::{Conventions, DefaultUser};
 
 /// The settings of a scheduler instance. All instances of one scheduler should have the same
 /// settings.
@@ -36,9 +36,10 @@ pub struct Config {
     /// The settings of the queue of submitted work.
     #[serde(default)]
     pub queue: tepui_queue::Config,
-    /// The release whose defaults apply.
-    #[serde(default)]
-    pub defaults: Defaults,
+    /// The conventions with which the jobs of release 0.4.0 or earlier ran. That release did not
+    /// store them. The first leader that finds such jobs does, and this setting then has no effect.
+    #[serde(default, rename = "defaults")]
+    pub earlier_conventions: Conventions,
     /// Whether this is a trial cluster, whose original may still run. Jobs and the queue then stay
     /// as they were saved, and nothing starts.
     #[serde(default)]
@@ -62,7 +63,7 @@ impl Default for Config {
             retry_delay: Duration::from_secs(60),
             disable_after_failures: 0,
             history: 100,
-            defaults: Defaults::default(),
+            earlier_conventions: Conventions::Mesos,
             history_total: 300_000,
             history_bytes_max: 128 << 20,
             open_runs_max: 100,

@@ -15,8 +15,8 @@ use tepui_core::resources::Scalar;
 use tepui_core::wire;
 use tepui_network::{JOIN_NAME, Join, Segments, Zone};
 use tepui_workload::{
-    Constraint, Container, ContainerKind, Fetch, Mount, Network, Operator, OptionProblem, Secrets,
-    Surroundings,
+    Constraint, Container, ContainerKind, Conventions, Fetch, Mount, Network, Operator,
+    OptionProblem, Secrets, Surroundings,
 };
 
 /// The maximum length of a job's name, in bytes. The name is part of each task's id, so it must
@@ -275,6 +275,10 @@ pub struct Job {
     /// What happens to a run whose task is preempted.
     #[serde(default)]
     pub on_preempted: OnPreempted,
+    /// How the image starts and stops. `None` keeps the choice of the job that this one replaces,
+    /// and otherwise means Docker's conventions.
+    #[serde(default)]
+    pub conventions: Option<Conventions>,
 }
 
 impl Job {
@@ -326,6 +330,7 @@ impl Job {
             gpus: 0,
             revocable: false,
             on_preempted: OnPreempted::default(),
+            conventions: None,
         }
     }
 

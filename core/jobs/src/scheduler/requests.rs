@@ -209,8 +209,13 @@ impl Jobs {
     }
 
     fn post(&mut self, post: Post, step: &mut Step) {
-        let Post { job, counters } = post;
+        let Post { mut job, counters } = post;
         let name = job.name.clone();
+        let before = self.table.get(&name).and_then(|one| one.job.conventions);
+        let conventions = tepui_workload::Conventions::inherited(job.conventions, before);
+        if conventions != job.conventions {
+            Arc::make_mut(&mut job).conventions = conventions;
+        }
         let mut zones = core::mem::take(&mut self.zones);
         if self.table.contains_key(&name) {
             self.edit(&name, step, |edit| edit.redefine(job, &mut zones));

@@ -9,7 +9,9 @@ use tepui_core::ids::{ExecutorId, ID_BYTES_MAX, TaskId};
 use tepui_core::model::CommandInfo;
 use tepui_network::JOIN_NAME;
 use tepui_queue::{TaskKey, Template};
-use tepui_workload::{ContainerKind, Defaults, Fetch, Needs, Network, TaskSpec};
+use tepui_workload::{
+    ContainerKind, Conventions, Fetch, Needs, Network, TaskSpec, default_kill_grace,
+};
 
 /// Builds the task id `ct:DUE:NUMBER:NAME:ARGUMENTS`. The arguments are reduced to the characters
 /// and length that an id allows.
@@ -62,10 +64,8 @@ impl Job {
 
     /// The job's task, for a submission to the queue.
     #[must_use]
-    pub fn template(&self, defaults: Defaults) -> Template {
+    pub fn template(&self) -> Template {
         let mut spec = self.outline();
-        spec.defaults = defaults;
-        spec.kill_grace = defaults.kill_grace(false, self.has_image());
         set_network(self, &mut spec);
         spec.command = CommandInfo {
             user: self.user.clone(),
@@ -108,20 +108,14 @@ fn bare(job: &Job) -> TaskSpec {
         network: job.network.clone(),
         time_limit: job.time_limit,
         secrets: job.secrets.clone(),
+        kill_grace: default_kill_grace(false, job.has_image()),
+        conventions: job.conventions.unwrap_or(Conventions::Docker),
         ..TaskSpec::default()
     }
 }
 
-pub(super) fn of(
-    job: &Job,
-    run: &Run,
-    task_id: &TaskId,
-    hostname: &str,
-    defaults: Defaults,
-) -> TaskSpec {
+pub(super) fn of(job: &Job, run: &Run, task_id: &TaskId, hostname: &str) -> TaskSpec {
     let mut spec = bare(job);
-    spec.defaults = defaults;
-    spec.kill_grace = defaults.kill_grace(false, job.has_image());
     set_network(job, &mut spec);
     spec.command = if job.executor.is_empty() {
         own_command(job, &run.arguments, &mut spec)

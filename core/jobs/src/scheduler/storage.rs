@@ -9,6 +9,7 @@
 //! | `deleted/NAME` | the task ids that a deleted job has used |
 //! | `settings` | a term, and the [`DefaultSize`] of its leader |
 //! | `rescued` | when the masters were last restored from a backup; the restore writes it |
+//! | `earlier-conventions` | [`crate::Config::earlier_conventions`], if there were such jobs |
 //! | `queue/...` | the entries of the [queue](tepui_queue) of submitted work |
 //!
 //! Names and task ids contain no `/`.
@@ -26,26 +27,25 @@ use tepui_core::ids::TaskId;
 use tepui_core::message::replicated::cost;
 use tepui_core::scheduler::replicated::{Entries, RESCUED};
 use tepui_core::wire::{self, DecodeError};
-use tepui_workload::{Constraint, entries_below, put_entry};
+use tepui_workload::{Constraint, Conventions, entries_below, put_entry};
 
 const SETTINGS: &str = "settings";
+const EARLIER_CONVENTIONS: &str = "earlier-conventions";
 
 pub(super) fn put_job(job: &Job, step: &mut Step) {
-    let key = format!("job/{}", job.name);
-    if job.mounts().is_empty() {
-        return put_entry(key, Some(job), step);
-    }
-    let mut guarded = job.clone();
-    guarded.constraints.push(Constraint::needs_named_volumes());
-    put_entry(key, Some(&guarded), step);
+    put_entry(format!("job/{}", job.name), Some(job), step);
 }
 
-fn decode_job(value: &[u8]) -> Result<Job, DecodeError> {
+/// Decodes a job, and migrates it if it comes from a release in which it ran with `earlier`.
+fn decode_job(value: &[u8], earlier: Conventions) -> Result<Job, DecodeError> {
     let mut job: Job = wire::decode(value)?;
-    // If release 0.3.0 has rewritten the job, its mounts are lost, and the constraint must stay.
-    if !job.mounts().is_empty() {
-        let guard = Constraint::needs_named_volumes();
-        job.constraints.pop_if(|last| *last == guard);
+    if wire::is_up_to_0_4(value) {
+        if !job.mounts().is_empty() {
+            Constraint::remove_guard(&mut job.constraints);
+        }
+        if earlier == Conventions::Mesos && job.has_image() {
+            job.conventions = Some(Conventions::Mesos);
+        }
     }
     Ok(job)
 }
@@ -138,6 +138,7 @@ impl Jobs {
             self.leftovers
                 .load_ids(name, wire::decode(value)?, self.now.mono);
         }
+        let earlier = self.earlier_conventions(entries)?;
         let mut states = entries_below(entries, "state/");
         for (key, value) in entries_below(entries, "job/") {
             let state = states.next().filter(|(name, _)| *name == key);
@@ -146,7 +147,11 @@ impl Jobs {
             for (_, record) in entries_below(entries, &format!("result/{key}/")) {
                 history.push_back(Arc::new(wire::decode(record)?));
             }
-            self.load_job(decode_job(value)?, early::decode_state(state)?, history);
+            self.load_job(
+                decode_job(value, earlier)?,
+                early::decode_state(state)?,
+                history,
+            );
         }
         let stored = self.table.values().filter_map(|status| status.zone_rules());
         let newer = stored.filter(|version| *version > zone_rules_version());
@@ -156,6 +161,17 @@ impl Jobs {
             self.restored.emit(Output::OlderZoneRules { stored, jobs });
         }
         Ok(())
+    }
+
+    fn earlier_conventions(&mut self, entries: &Entries) -> Result<Conventions, DecodeError> {
+        if let Some(stored) = entries.get(EARLIER_CONVENTIONS) {
+            return wire::decode(stored);
+        }
+        let given = self.config.earlier_conventions;
+        if entries_below(entries, "job/").any(|(_, job)| wire::is_up_to_0_4(job)) {
+            put_entry(EARLIER_CONVENTIONS.into(), Some(&given), &mut self.restored);
+        }
+        Ok(given)
     }
 
     fn load_job(&mut self, job: Job, mut state: State, history: VecDeque<Arc<Record>>) {

@@ -48,22 +48,14 @@ pub(super) fn ids_skipped_for(entries: &Entries) -> Result<Option<Wall>, DecodeE
 }
 
 pub(super) fn put_accepted(id: SubmissionId, accepted: Option<&Accepted>, step: &mut Step) {
-    let mut stored = accepted.cloned();
-    if let Some(Accepted { submission, .. }) = &mut stored
-        && !submission.template.spec.mounts().is_empty()
-    {
-        let constraints = &mut Arc::make_mut(submission).template.constraints;
-        constraints.push(Constraint::needs_named_volumes());
-    }
-    put_entry(format!("queue/submission/{id}"), stored.as_ref(), step);
+    put_entry(format!("queue/submission/{id}"), accepted, step);
 }
 
 fn decode_accepted(value: &[u8]) -> Result<Accepted, DecodeError> {
     let mut accepted: Accepted = wire::decode(value)?;
     let template = &mut Arc::make_mut(&mut accepted.submission).template;
     if !template.spec.mounts().is_empty() {
-        let guard = Constraint::needs_named_volumes();
-        template.constraints.pop_if(|last| *last == guard);
+        Constraint::remove_guard(&mut template.constraints);
     }
     Ok(accepted)
 }

@@ -165,7 +165,7 @@ impl fmt::Display for DeletionCause {
         f.write_str(match self {
             DeletionCause::Wiped => "a user wiped it",
             DeletionCause::Expired => "its keep time ended",
-            DeletionCause::AppRemoved => "its app was destroyed, and --keep_volumes is not set",
+            DeletionCause::AppRemoved => "its app was destroyed, and --keep_volumes is 0",
             DeletionCause::Reclaimed => "an app needed its disk space (--reclaim_volumes)",
         })
     }

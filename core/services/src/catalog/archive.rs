@@ -11,7 +11,8 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tepui_core::scheduler::replicated::Entries;
 use tepui_core::time::Wall;
-use tepui_core::wire::DecodeError;
+use tepui_core::wire::{self, DecodeError};
+use tepui_workload::Conventions;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Archive {
@@ -30,7 +31,8 @@ struct Stored {
 /// in use, because most old versions are never read again.
 #[derive(Clone, Debug)]
 enum Value {
-    Encoded(Arc<[u8]>),
+    /// With [`crate::Config::earlier_conventions`].
+    Encoded(Arc<[u8]>, Conventions),
     Decoded(Arc<Definition>),
 }
 
@@ -38,7 +40,7 @@ enum Value {
 impl Serialize for Value {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let definition = match self {
-            Value::Encoded(bytes) => Definition::of_entry(bytes).ok(),
+            Value::Encoded(bytes, earlier) => Definition::of_entry(bytes, *earlier).ok(),
             Value::Decoded(definition) => Some(Arc::clone(definition)),
         };
         definition.serialize(serializer)
@@ -50,7 +52,8 @@ impl<'de> Deserialize<'de> for Value {
     /// bytes, which cannot be decoded either.
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Value, D::Error> {
         let definition = Option::deserialize(deserializer)?;
-        Ok(definition.map_or_else(|| Value::Encoded(Arc::default()), Value::Decoded))
+        let invalid = || Value::Encoded(Arc::default(), Conventions::Docker);
+        Ok(definition.map_or_else(invalid, Value::Decoded))
     }
 }
 
@@ -63,13 +66,13 @@ impl Archive {
     /// Loads all stored definitions with a reference count of zero. The caller restores the
     /// references. A new leader calls this. The definitions stay encoded until they are used,
     /// because most old versions are never read again.
-    pub fn restore(entries: &Entries) -> Result<Archive, DecodeError> {
+    pub fn restore(entries: &Entries, earlier: Conventions) -> Result<Archive, DecodeError> {
         let mut apps: BTreeMap<PathId, BTreeMap<Version, Stored>> = BTreeMap::new();
         for (name, bytes) in keys::with_prefix(entries, DEFINITION) {
             let (id, millis) = name.rsplit_once('@').ok_or_else(|| corrupt(name))?;
             let version = Version(Wall(millis.parse().map_err(|_| corrupt(name))?));
             let stored = Stored {
-                value: Value::Encoded(Arc::clone(bytes)),
+                value: Value::Encoded(Arc::clone(bytes), earlier),
                 bytes: bytes.len(),
                 references: 0,
             };
@@ -96,7 +99,7 @@ impl Archive {
     pub fn insert(&mut self, definition: &Arc<Definition>, writes: &mut Writes) {
         let id = &definition.app.id;
         let version = definition.version;
-        let encoded = definition.to_entry();
+        let encoded = wire::encode(definition);
         let bytes = encoded.len();
         self.bytes += bytes;
         writes.put(Archive::key(id, version), encoded);
@@ -113,7 +116,7 @@ impl Archive {
     /// form, it is decoded, but the result is not cached.
     pub fn get(&self, id: &PathId, version: Version) -> Option<Arc<Definition>> {
         match &self.apps.get(id)?.get(&version)?.value {
-            Value::Encoded(bytes) => Definition::of_entry(bytes).ok(),
+            Value::Encoded(bytes, earlier) => Definition::of_entry(bytes, *earlier).ok(),
             Value::Decoded(definition) => Some(Arc::clone(definition)),
         }
     }
@@ -131,7 +134,7 @@ impl Archive {
             .stored(id, version)
             .ok_or_else(|| corrupt(&Archive::key(id, version)))?;
         let definition = match &stored.value {
-            Value::Encoded(bytes) => Definition::of_entry(bytes)?,
+            Value::Encoded(bytes, earlier) => Definition::of_entry(bytes, *earlier)?,
             Value::Decoded(definition) => return Ok(Arc::clone(definition)),
         };
         stored.value = Value::Decoded(Arc::clone(&definition));

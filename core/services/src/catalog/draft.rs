@@ -10,7 +10,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use tepui_core::resources::Scalar;
-use tepui_workload::{Constraint, Defaults};
+use tepui_workload::{Constraint, Conventions};
 
 /// The maximum number of problems in one response.
 const PROBLEMS_MAX: usize = 1_000;
@@ -109,7 +109,9 @@ impl<'a> Draft<'a> {
         self.reclaimed
             .insert(id.clone(), earlier.assigned_ports.clone());
         let current = self.catalog.app(id).map(|current| &**current);
-        self.catalog.ports.reclaim(earlier, current)
+        let mut app = self.catalog.ports.reclaim(earlier, current);
+        app.conventions.get_or_insert(Conventions::Docker);
+        app
     }
 
     /// Converts an earlier version of a group into the update that restores it. The update lists
@@ -156,22 +158,7 @@ impl<'a> Draft<'a> {
         let role = app.group_role().unwrap_or(&self.config.role).clone();
         self.replace_foreign_roles(&mut app, &role);
         let before = self.catalog.app(&app.id).map(|before| &*before.app);
-        // The short key `port` expands to an internal port before anyone knows the cluster's
-        // defaults. In an older cluster, it must keep its meaning.
-        if !self.config.defaults.has_0_4()
-            && app.has_internal_port()
-            && !before.is_some_and(App::has_internal_port)
-        {
-            self.hints.push(format!(
-                "{}: its mapped ports are open to every machine that reaches their host. To admit \
-                 only the cluster's hosts, {}.",
-                app.id,
-                Defaults::HOW_TO_ENABLE
-            ));
-            app.ports
-                .iter_mut()
-                .for_each(|port| port.is_internal = false);
-        }
+        self.settle_conventions(&mut app, before, place);
         let is_revert = self.reclaimed.contains_key(&app.id);
         let mut trimmed = None;
         if is_revert && let Some(current) = before {
@@ -226,6 +213,19 @@ impl<'a> Draft<'a> {
         if let Some(Some(_)) = self.apps.insert(id.clone(), Some(wanted)) {
             let message = format!("'{id}' occurs more than once");
             self.report(Problem::new("/id", message), place);
+        }
+    }
+
+    fn settle_conventions(&mut self, app: &mut App, before: Option<&App>, place: &str) {
+        for path in app.inherit_conventions(before) {
+            self.hints.push(format!(
+                "{}: {path} is not mounted, because a volume that is listed after it has its \
+                 files. Remove it from the definition.",
+                app.id
+            ));
+        }
+        if let Some(problem) = before.and_then(|before| app.uncovered_mount(before)) {
+            self.report(problem, place);
         }
     }
 

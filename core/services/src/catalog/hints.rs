@@ -78,7 +78,6 @@ impl Draft<'_> {
     /// Returns hints about apps whose names outside DNS may have too, if they join the cluster
     /// network or change who may connect.
     fn public_names(&self) -> Vec<String> {
-        let is_strict = self.config.defaults.has_0_4();
         let mut hints = Vec::new();
         let mut has_general_hint = false;
         for app in self.wanted().filter(|app| app.network.is_cluster()) {
@@ -92,10 +91,8 @@ impl Draft<'_> {
             if is_known || Overlap::of(&name) == Overlap::None {
                 continue;
             }
-            let effect = if routing.is_open && is_strict {
+            let effect = if routing.is_open {
                 "and groups that only \"*\" allows get that domain instead of the app"
-            } else if routing.is_open {
-                "which the app now hides from all groups"
             } else if !routing.allowed.is_empty() {
                 "which the app hides from the groups that it allows"
             } else if has_general_hint {

@@ -107,7 +107,7 @@ impl Catalog {
             ports: ServicePorts::new(config.service_ports.clone()),
             instances: 0,
             versions_max: config.versions_max.max(1),
-            archive: Archive::restore(entries)?,
+            archive: Archive::restore(entries, config.earlier_conventions)?,
         };
         for (name, bytes) in keys::with_prefix(entries, APP) {
             let id = PathId::parse(name).map_err(|_| corrupt(name))?;
@@ -153,7 +153,7 @@ impl Catalog {
         }
         for ((id, version), _) in self.archive.references() {
             if let Some(definition) = self.archive.get(id, version) {
-                writes.put(Archive::key(id, version), definition.to_entry());
+                writes.put(Archive::key(id, version), wire::encode(&definition));
             }
         }
     }

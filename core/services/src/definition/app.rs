@@ -13,8 +13,8 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::resources::{Role, Scalar};
 use tepui_workload::{
-    Constraint, Container, DiskKind, Fetch, LinuxInfo, Network, PersistentVolume, Port, Protocol,
-    ResourceLimits, Secrets, VolumeSource,
+    Constraint, Container, Conventions, DiskKind, Fetch, LinuxInfo, Network, PersistentVolume,
+    Port, Protocol, ResourceLimits, Secrets, VolumeSource,
 };
 
 /// If an app has this label with the value `true`, its new task starts only after its previous task
@@ -29,7 +29,8 @@ pub const SECRET_RESTART_LABEL: &str = "TEPUI_RESTART_ON_SECRET_CHANGE";
 pub(crate) const LABEL_BYTES_MAX: usize = 512;
 
 /// An app. Changing any field from `id` to `every_agent` replaces its tasks, and so does changing
-/// `linux`, `tty`, `secrets`, `check`, `limits`, `has_group_role`, `pod` or `naming`.
+/// `linux`, `tty`, `secrets`, `check`, `limits`, `has_group_role`, `pod`, `naming` or
+/// `conventions`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct App {
     /// The id.
@@ -140,6 +141,10 @@ pub struct App {
     /// Whether the app is a step, and what it waits for.
     #[serde(default)]
     pub lifecycle: Lifecycle,
+    /// How the image starts and stops. `None` keeps the choice of the app that this one replaces,
+    /// and otherwise means Docker's conventions.
+    #[serde(default)]
+    pub conventions: Option<Conventions>,
 }
 
 impl App {
@@ -148,6 +153,11 @@ impl App {
     pub fn listened_ports(&self) -> impl Iterator<Item = (u16, bool)> {
         let chosen = self.ports.iter().filter(|port| port.service_port != 0);
         chosen.map(|port| (port.service_port, port.protocol == Protocol::Udp))
+    }
+
+    /// Whether any of the app's mapped ports admits only the cluster's hosts.
+    pub(crate) fn has_internal_port(&self) -> bool {
+        self.ports.iter().any(|port| port.is_internal)
     }
 
     /// Whether both are the same app, or the two apps of a blue-green deployment.
@@ -240,6 +250,7 @@ impl App {
             backup: None,
             naming: Naming::default(),
             lifecycle: Lifecycle::default(),
+            conventions: None,
         }
     }
 
@@ -414,6 +425,7 @@ impl App {
             backup: _,
             naming,
             lifecycle,
+            conventions,
         } = other;
         (id, cmd, args, user, env) == (&self.id, &self.cmd, &self.args, &self.user, &self.env)
             && (*cpus, *mem, *disk, *gpus) == (self.cpus, self.mem, self.disk, self.gpus)
@@ -423,6 +435,7 @@ impl App {
             && (check, limits, pod) == (&self.check, &self.limits, &self.pod)
             && (*has_group_role, naming) == (self.has_group_role, &self.naming)
             && lifecycle.restart == self.lifecycle.restart
+            && *conventions == self.conventions
             && same_members(constraints, &self.constraints)
             && *health_checks == self.health_checks
             && other.custom_executor() == self.custom_executor()

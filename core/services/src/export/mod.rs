@@ -172,8 +172,8 @@ pub fn redact(entries: &mut Entries, config: &Config) -> Result<(), DecodeError>
     for (name, value) in entries {
         let name = keys::unhidden(name);
         let redacted = if name.starts_with(keys::DEFINITION) {
-            // Without its sealed values, an app must lose their guard too.
-            let mut definition = Arc::unwrap_or_clone(Definition::of_entry(value)?);
+            let stored = Definition::of_entry(value, config.earlier_conventions)?;
+            let mut definition = Arc::unwrap_or_clone(stored);
             let app = Arc::make_mut(&mut definition.app);
             let program = app.take_program();
             let known = programs.entry(app.id.clone()).or_default();
@@ -182,7 +182,7 @@ pub fn redact(entries: &mut Entries, config: &Config) -> Result<(), DecodeError>
             if index.is_none() {
                 known.push(program);
             }
-            definition.to_entry()
+            wire::encode(&definition)
         } else if name.starts_with(keys::TASK) {
             service::task_without_messages(value)?
         } else if name.starts_with(keys::SERVICE) {
@@ -228,6 +228,12 @@ pub fn stored_settings(entries: &Entries, term: u64) -> Option<Config> {
     } else {
         None
     }
+}
+
+/// [`Config::earlier_conventions`] of the last leader that has stored its settings.
+pub(crate) fn stored_conventions(entries: &Entries) -> Option<tepui_workload::Conventions> {
+    let (_, config): (u64, Config) = wire::decode(entries.get(keys::SETTINGS)?).ok()?;
+    Some(config.earlier_conventions)
 }
 
 /// The term of the last leader that has stored its settings.

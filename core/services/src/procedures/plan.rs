@@ -287,9 +287,9 @@ impl<'a> Planner<'a> {
         };
         let mut replaced = replaced.map(|volume| self.describe(volume));
         if let Some(old) = replaced.as_mut().filter(|old| old.absence.is_none()) {
-            let apps = self.view.apps;
-            old.kept_for = self.view.volumes.time_for_outdated(&self.app.id, apps);
-            old.may_be_reclaimed = old.kept_for.is_some() && apps.config.reclaim != Reclaim::Never;
+            // It may have newer data than its replacement.
+            old.kept_for = None;
+            old.may_be_reclaimed = false;
         }
         let mut plan = self.single_copy(target, replaced, has_instance);
         plan.backup = backup.cloned();

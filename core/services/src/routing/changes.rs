@@ -176,13 +176,10 @@ impl Routing {
         let owners = self.ingress.domains.owners_in(&proposal.apps);
         let reach = self.ingress.domains.apply(&proposal.apps, turn.step);
         if reach != Reach::Nobody {
-            // In an older cluster, another group may rely on taking a name at once.
-            if turn.apps.config.defaults.has_0_4() {
-                let Ingress {
-                    released, domains, ..
-                } = &mut self.ingress;
-                released.update(owners, domains, turn.now.wall, turn.step);
-            }
+            let Ingress {
+                released, domains, ..
+            } = &mut self.ingress;
+            released.update(owners, domains, turn.now.wall, turn.step);
             self.ingress.prune_orders(turn.now.wall, turn.step);
             self.announce_routes(proposal, reach, turn);
         }

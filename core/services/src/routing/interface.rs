@@ -81,7 +81,7 @@ impl Routing {
     }
 
     pub fn request(&mut self, request: RoutingRequest, turn: &mut Turn<'_>) -> Result<(), Error> {
-        self.handle_request(with_defaults(request, turn.apps.config), turn)
+        self.handle_request(with_defaults(request), turn)
     }
 
     /// When the next [`Input::Timeout`] is due.
@@ -90,14 +90,11 @@ impl Routing {
     }
 }
 
-/// Fills in what a request leaves to the cluster's defaults.
-///
-/// The address of a load balancer is stored, so that a later change of the defaults opens no port
-/// on IPv6, where the host's firewall may have no rules.
-fn with_defaults(mut request: RoutingRequest, config: &Config) -> RoutingRequest {
+/// Makes a load balancer without an address listen on all of them. The address is stored, because a
+/// record without one means only IPv4, for which the host's firewall may have its only rules.
+fn with_defaults(mut request: RoutingRequest) -> RoutingRequest {
     if let RoutingRequest::SetBalancer(_, Some(balancer)) = &mut request
         && balancer.ip.is_none()
-        && config.defaults.has_0_4()
     {
         balancer.ip = Some("::".into());
     }

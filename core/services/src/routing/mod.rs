@@ -91,7 +91,6 @@ impl Routing {
         apps: Apps<'_>,
     ) -> Result<Routing, DecodeError> {
         let mut network = ClusterNetwork::restore(now, term, entries)?;
-        network.set_defaults(apps.config.defaults);
         if network.settings().is_some() {
             for service in apps.services.values() {
                 for task in service.tasks().all().values() {

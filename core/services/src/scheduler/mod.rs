@@ -160,7 +160,7 @@ impl Services {
             if let Call::Kill { task_id, grace, .. } = call {
                 let service = PathId::of_task(task_id).and_then(|id| self.services.get(&id));
                 let active = service.and_then(Service::active);
-                *grace = active.and_then(|active| shared.config.kill_grace(&active.app));
+                *grace = active.and_then(|active| active.app.grace_period());
             }
         }
         self.kill_containers(first_kill, calls);
@@ -336,6 +336,11 @@ impl Replicated for Services {
         rng: Rng,
         entries: &Entries,
     ) -> Result<Services, DecodeError> {
+        let stored = crate::export::stored_conventions(entries);
+        let config = &Config {
+            earlier_conventions: stored.unwrap_or(config.earlier_conventions),
+            ..config.clone()
+        };
         let mut catalog = Catalog::restore(config, entries)?;
         let mut shared = Shared::new(config, term, &rng);
         shared.restore_balancers(now, entries);

@@ -93,13 +93,6 @@ impl Services {
         self.routing.excluded_agents(app)
     }
 
-    /// Whether load balancers must treat every peer that is not a trusted proxy as the client, and
-    /// replace its `X-Real-IP`. An older cluster may rely on that header from an undeclared proxy.
-    #[must_use]
-    pub fn replaces_real_ip(&self) -> bool {
-        self.shared.config.defaults.has_0_4()
-    }
-
     /// The cluster network as hosts see it.
     #[must_use]
     pub fn network(&self) -> &View {

@@ -97,9 +97,7 @@ impl Shared {
         let rng = rng.fork(&format!("term-{term}"));
         let mut pool = Pool::new(rng.fork("pool"));
         pool.set_role(config.role.clone());
-        if config.defaults.has_0_4() {
-            pool.spread_volumes(BTreeMap::new());
-        }
+        pool.spread_volumes(BTreeMap::new());
         Shared {
             config: config.clone(),
             term,

@@ -4,7 +4,7 @@
 //! its [`NumberOrder`]. A number is free only once its task has stopped. With persistent volumes,
 //! the number belongs to the reservation, and each task gets that of its reservation.
 //!
-//! With the 0.4 defaults, the reservations of other apps have numbers too, but only for their host
+//! The reservations of other apps have numbers too, but only for their host
 //! names. Those numbers decide nothing.
 
 mod order;
@@ -79,10 +79,6 @@ impl Service {
     pub(super) fn numbers_tasks(&self) -> bool {
         let has_identity = |definition: &Arc<Definition>| definition.app.naming.has_identity;
         self.has_identity() || self.fallback().is_some_and(has_identity)
-    }
-
-    pub(super) fn numbers_volumes(&self, config: &Config) -> bool {
-        self.is_resident() && (config.defaults.has_0_4() || self.numbers_tasks())
     }
 
     /// The number of an attached reservation.
@@ -286,7 +282,7 @@ impl Service {
     pub(super) fn new_numbers(&self, count: usize, config: &Config) -> Option<Vec<u32>> {
         let mut used = if self.numbers_tasks() {
             self.held_numbers()
-        } else if self.numbers_volumes(config) {
+        } else if self.is_resident() {
             BTreeSet::new()
         } else {
             return None;

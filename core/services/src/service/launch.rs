@@ -164,7 +164,7 @@ impl Service {
             self.missing = 0;
         }
         let is_enlarged = self.enlarge_reservations(&queued.needs, cx);
-        if self.numbers_volumes(&cx.shared.config) {
+        if self.is_resident() {
             self.number_volumes(cx);
         }
         let on_volumes = self.relaunch(&active, &queued.needs, cx);

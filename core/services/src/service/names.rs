@@ -16,7 +16,6 @@ pub(super) fn add(spec: &mut TaskSpec, app: &App, number: Option<u32>) {
     let has_own_network = app.network != Network::Host;
     if let Some(number) = number
         && has_own_network
-        && (app.naming.has_identity || spec.defaults.has_0_4())
         && !app.has_own_hostname()
     {
         let hostname = &mut container(spec).options.hostname;
@@ -24,7 +23,7 @@ pub(super) fn add(spec: &mut TaskSpec, app: &App, number: Option<u32>) {
     }
     let mut own_names = Vec::from_iter(identity.and_then(|number| app.instance_dns_name(number)));
     // As in Docker, a program can listen on its app's name, and check its own health through it.
-    if app.network.is_cluster() && spec.defaults.has_0_4() {
+    if app.network.is_cluster() {
         own_names.push(app.short_name().into());
         own_names.extend(app.naming.aliases.iter().cloned());
     }
@@ -77,13 +76,11 @@ fn add_variables(spec: &mut TaskSpec, app: &App, number: u32) {
 mod tests {
     use super::*;
     use crate::definition::PathId;
-    use tepui_workload::Defaults;
 
     /// The host name, and the names for the container's own address.
-    fn names(app: &App, defaults: Defaults) -> (Option<String>, Vec<String>) {
+    fn names(app: &App) -> (Option<String>, Vec<String>) {
         let mut spec = TaskSpec {
             container: app.container.clone(),
-            defaults,
             ..TaskSpec::default()
         };
         add(&mut spec, app, Some(1));
@@ -93,16 +90,15 @@ mod tests {
     }
 
     #[test]
-    fn the_defaults_and_the_network_decide_which_names_a_task_gets() {
+    fn the_network_decides_which_names_a_task_gets() {
         let mut app = App::new(PathId::parse("/shop/mq").unwrap());
-        assert_eq!(names(&app, Defaults::V0_4), (None, Vec::new()));
+        assert_eq!(names(&app), (None, Vec::new()));
         app.network = Network::cluster();
-        assert_eq!(names(&app, Defaults::V0_3), (None, Vec::new()));
-        let (hostname, own) = names(&app, Defaults::V0_4);
+        let (hostname, own) = names(&app);
         assert_eq!(hostname.as_deref(), Some("mq-1"));
         assert_eq!(own, ["mq"]);
         let container = app.container.insert(Container::default());
         container.options.hostname = Some("mine".into());
-        assert_eq!(names(&app, Defaults::V0_4).0.as_deref(), Some("mine"));
+        assert_eq!(names(&app).0.as_deref(), Some("mine"));
     }
 }

@@ -37,7 +37,7 @@ pub fn outlines(app: &App, config: &Config) -> Vec<TaskSpec> {
     let Some(pod) = &app.pod else {
         return vec![spec::outline(app, config)];
     };
-    let labels = spec::bare(app, config).labels;
+    let labels = spec::bare(app).labels;
     let outline = |index| {
         let mut outline = spec::outline(&member(app, pod, index, config), config);
         // Load balancers read the pod's labels, even those that a container overrides.
@@ -80,10 +80,11 @@ pub(super) fn group(task: &Task, config: &Config) -> Option<GroupSpec> {
         variables.extend(endpoints.clone());
         variables.extend(container_variables(own, &task_id));
         variables.extend(member.env.clone());
-        let mut spec = spec::bare(&member, config);
+        let mut spec = spec::bare(&member);
+        spec.conventions = app.conventions();
         spec.name = format!("{}.{}", own.name, spec.name);
         spec.command.environment = variables.into_iter().collect();
-        spec.default_variables = spec::default_variables(&member, task, config);
+        spec.default_variables = spec::default_variables(&member, task);
         if own.overrides_entry_point
             && let Some(program) = own.args.first()
         {

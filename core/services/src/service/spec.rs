@@ -123,25 +123,25 @@ pub fn spare_needs(definition: &Definition, config: &Config) -> Needs {
     }
 }
 
-impl Config {
-    /// The time between the stop signal and SIGKILL for a task of `app`. `None` leaves it to the
-    /// agent. The containers of a pod have their own.
+impl App {
+    /// The time between the stop signal and SIGKILL for a task. `None` leaves it to the agent. The
+    /// containers of a pod have their own.
     #[must_use]
-    pub fn kill_grace(&self, app: &App) -> Option<Duration> {
-        let has_image = app.image().is_some();
-        let default = self.defaults.kill_grace(app.is_bound_to_host(), has_image);
-        app.kill_grace.or(default)
+    pub fn grace_period(&self) -> Option<Duration> {
+        let has_image = self.image().is_some();
+        let default = workload::default_kill_grace(self.is_bound_to_host(), has_image);
+        self.kill_grace.or(default)
     }
 }
 
 /// Builds the full spec for launching a task of an ordinary app.
 pub(super) fn task(task: &Task, config: &Config) -> TaskSpec {
     let app = &task.definition.app;
-    let mut spec = bare(app, config);
-    spec.kill_grace = config.kill_grace(app);
+    let mut spec = bare(app);
+    spec.kill_grace = app.grace_period();
     let variables = environment(app, &task.host_ports, task, config);
     spec.command.environment = variables.into_iter().collect();
-    spec.default_variables = default_variables(app, task, config);
+    spec.default_variables = default_variables(app, task);
     let executor = app.custom_executor();
     spec.executor = executor.and_then(|_| ExecutorId::new(&format!("marathon-{}", task.id)).ok());
     config.user.apply(&mut spec);
@@ -151,7 +151,7 @@ pub(super) fn task(task: &Task, config: &Config) -> TaskSpec {
 /// Returns the task spec that all tasks of an app have in common, without per-task values such as
 /// ports. The permissions of a caller who changes the app are checked against it.
 pub(super) fn outline(app: &App, config: &Config) -> TaskSpec {
-    let mut spec = bare(app, config);
+    let mut spec = bare(app);
     spec.command.environment = app.env.clone().into_iter().collect();
     spec.executor = app
         .custom_executor()
@@ -162,7 +162,7 @@ pub(super) fn outline(app: &App, config: &Config) -> TaskSpec {
 
 /// Builds the part of a task spec that comes from the app's definition alone. The caller adds the
 /// environment, the executor's id and the default user.
-pub(super) fn bare(app: &App, config: &Config) -> TaskSpec {
+pub(super) fn bare(app: &App) -> TaskSpec {
     let command = match app.custom_executor() {
         Some(path) => executor_command(path, app),
         None => workload::command(app.cmd.as_deref(), &app.args, app.image().is_some()),
@@ -197,7 +197,7 @@ pub(super) fn bare(app: &App, config: &Config) -> TaskSpec {
         }),
         labels: labels.map(label).collect(),
         kill_grace: app.kill_grace,
-        defaults: config.defaults,
+        conventions: app.conventions(),
         ..TaskSpec::default()
     }
 }
@@ -221,9 +221,13 @@ fn sees_own_ports(app: &App, task: &Task) -> bool {
     app.network != Network::Host && (is_pod || app.network.is_cluster() || app.has_internal_port())
 }
 
+fn follows_docker(task: &Task) -> bool {
+    task.definition.app.conventions() == workload::Conventions::Docker
+}
+
 /// The variables of [`environment`] that an image overrides with values of its own.
-pub(super) fn default_variables(app: &App, task: &Task, config: &Config) -> Vec<String> {
-    if !config.defaults.has_0_4() || app.image().is_none() {
+pub(super) fn default_variables(app: &App, task: &Task) -> Vec<String> {
+    if !follows_docker(task) || app.image().is_none() {
         return Vec::new();
     }
     let mut names = alloc::vec![String::from("HOST")];
@@ -254,7 +258,7 @@ pub(super) fn environment(
     // Many servers listen on `$HOST`, which they cannot do on an address of the agent's host. An
     // app needs that address only to announce a port that clients reach there.
     let has_no_use_for_host =
-        app.has_internal_port() || (app.network.is_cluster() && config.defaults.has_0_4());
+        app.has_internal_port() || (app.network.is_cluster() && follows_docker(task));
     let host = (!has_no_use_for_host).then(|| ("HOST".into(), task.agent.hostname.clone()));
     let ports = if sees_own_ports(app, task) {
         port_variables(&Port::seen_from_inside(&app.ports, host_ports), &[])

@@ -107,7 +107,7 @@ fn the_volume_of_a_canary_does_not_return_to_the_old_version() {
 
 #[test]
 fn a_kept_volume_holds_only_disk_and_can_be_taken_back() {
-    let mut host = Host::newest(&sized("/db", 100, 100));
+    let mut host = Host::with(&sized("/db", 100, 100));
     let first = host.used();
     host.change(Change::DeleteApp(path("/db")));
     host.bench.fail_over();

@@ -40,7 +40,7 @@ fn an_app_waits_for_a_host_that_was_marked_gone_and_starts_when_it_returns() {
 }
 
 #[test]
-fn without_keep_volumes_an_instance_starts_empty_and_its_volume_stays() {
+fn without_a_keep_time_an_instance_also_waits_until_its_volume_is_set_aside() {
     let config = Config {
         keep_volumes: Duration::ZERO,
         ..config()
@@ -49,6 +49,10 @@ fn without_keep_volumes_an_instance_starts_empty_and_its_volume_stays() {
     let first = host.used_key();
     host.add("other");
     host.lose(0, TaskState::GoneByOperator);
+    host.run(3);
+    assert_eq!(host.ready("/db"), 0);
+    let set_aside = Request::SetAside(Arc::clone(&first));
+    host.bench.request(set_aside).unwrap();
     host.run(3);
     assert!(host.ready("/db") == 1 && host.used_key() != first);
     host.bench.wait(10 * DAY);
@@ -97,7 +101,7 @@ fn a_volume_that_is_replaced_while_its_host_is_away_does_not_expire() {
 #[test]
 fn a_volume_that_may_have_newer_data_waits_for_a_decision() {
     for is_cut_off in [false, true] {
-        let mut host = Host::newest(&db());
+        let mut host = Host::with(&db());
         let first = host.used_key();
         let other = host.add("other");
         host.change(scaled(0));
@@ -146,7 +150,7 @@ fn with_earlier_defaults_the_volume_that_a_restore_replaces_expires() {
 
 #[test]
 fn a_restore_leaves_the_replaced_volume_with_a_note_and_without_an_expiry() {
-    let mut host = Host::newest(&db());
+    let mut host = Host::with(&db());
     let other = host.add("other");
     host.restore("/db", &other);
     host.bench.fail_over();

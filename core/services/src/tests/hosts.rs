@@ -47,18 +47,6 @@ impl Host {
         Host::with_config(config(), app)
     }
 
-    /// Like [`Host::with`], with the defaults of a new cluster.
-    pub fn newest(app: &App) -> Host {
-        let defaults = tepui_workload::Defaults::NEWEST;
-        Host::with_config(
-            Config {
-                defaults,
-                ..config()
-            },
-            app,
-        )
-    }
-
     pub fn with_config(config: Config, app: &App) -> Host {
         let first = Machine {
             agent_id: agent_id(),

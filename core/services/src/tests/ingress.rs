@@ -469,29 +469,18 @@ fn a_released_domain_stays_with_its_group_for_a_week_in_a_new_cluster() {
         };
         bench.request(request).is_ok()
     };
-    for defaults in [
-        tepui_workload::Defaults::V0_3,
-        tepui_workload::Defaults::V0_4,
-    ] {
-        let mut bench = Bench::with(Config {
-            defaults,
-            ..Config::default()
-        });
-        bench.deploy(&site("/shop/web", "www.shop.example/"));
-        bench.change(Change::DeleteApp(path("/shop/web")));
-        bench.fail_over();
-        for address in ["www.shop.example/", "*.shop.example/"] {
-            assert_eq!(
-                publish_as(&mut bench, &["/other"], address),
-                !defaults.has_0_4()
-            );
-        }
-        assert!(publish_as(
-            &mut bench,
-            &["/other", "/shop"],
-            "www.shop.example/"
-        ));
-        bench.wait(Duration::from_secs(7 * 24 * 3_600));
-        assert!(publish_as(&mut bench, &["/other"], "www.shop.example/"));
+    let mut bench = Bench::new();
+    bench.deploy(&site("/shop/web", "www.shop.example/"));
+    bench.change(Change::DeleteApp(path("/shop/web")));
+    bench.fail_over();
+    for address in ["www.shop.example/", "*.shop.example/"] {
+        assert!(!publish_as(&mut bench, &["/other"], address));
     }
+    assert!(publish_as(
+        &mut bench,
+        &["/other", "/shop"],
+        "www.shop.example/"
+    ));
+    bench.wait(Duration::from_secs(7 * 24 * 3_600));
+    assert!(publish_as(&mut bench, &["/other"], "www.shop.example/"));
 }

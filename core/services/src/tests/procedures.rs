@@ -369,7 +369,7 @@ fn nothing_is_swapped_after_an_earlier_release_or_a_rescue() {
 #[test]
 fn an_upload_needs_its_lease_and_the_agent_s_confirmation() {
     let uploading = || {
-        let mut host = Host::newest(&db(1));
+        let mut host = Host::with(&db(1));
         host.add("other");
         let source = host.used_key();
         host.submit(host.order(restore(RestoreSource::Upload)))

@@ -3,11 +3,9 @@
 use super::ingress::{balancer, labelled, site};
 use super::*;
 use tepui_core::model::{BalancerHost, HostRef};
-use tepui_workload::Defaults;
 
-fn config(defaults: Defaults, ports: Option<&str>) -> Config {
+fn config(ports: Option<&str>) -> Config {
     Config {
-        defaults,
         publishable_ports: ports.map(|text| text.parse().unwrap()),
         ..Config::default()
     }
@@ -35,14 +33,13 @@ fn a_new_port_must_be_allowed() {
     let all = [
         22, 25, 443, 1023, 1024, 4400, 5050, 5051, 5354, 5432, 8080, 31_000,
     ];
-    for (defaults, ports, expected) in [
-        (Defaults::V0_3, None, &all[..]),
-        (Defaults::V0_4, None, &[443, 1024, 5432][..]),
-        (Defaults::V0_3, Some("25,5400-5500"), &[25, 5432][..]),
-        (Defaults::V0_4, Some("22"), &[22][..]),
-        (Defaults::V0_4, Some("none"), &[][..]),
+    for (ports, expected) in [
+        (None, &[443, 1024, 5432][..]),
+        (Some("25,5400-5500"), &[25, 5432][..]),
+        (Some("22"), &[22][..]),
+        (Some("none"), &[][..]),
     ] {
-        let mut bench = Bench::with(config(defaults, ports));
+        let mut bench = Bench::with(config(ports));
         for port in all {
             let by_label = labelled("/db", &[("HAPROXY_0_PORT", &port.to_string())]);
             for (app, field) in [(on_port("/db", port), "/publish"), (by_label, "/labels")] {
@@ -60,12 +57,12 @@ fn a_new_port_must_be_allowed() {
 
 #[test]
 fn an_app_that_has_a_forbidden_port_keeps_it_with_a_warning() {
-    let mut bench = Bench::new();
+    let mut bench = Bench::with(config(Some("1-65535")));
     let mut mail = on_port("/mail", 25);
     let git = labelled("/git", &[("HAPROXY_0_PORT", "22")]);
     bench.deploy(&mail);
     bench.deploy(&git);
-    bench.config.defaults = Defaults::V0_4;
+    bench.config.publishable_ports = None;
     bench.fail_over();
     let warnings = |bench: &Bench| {
         let alerts = bench.alerts().into_iter();
@@ -102,19 +99,14 @@ fn a_forbidden_service_port_is_closed_unless_it_can_be_assigned() {
         ..tepui_workload::Port::default()
     }));
     let closed = |config: Config| Vec::from_iter(config.closed_service_ports(&web));
-    assert_eq!(closed(config(Defaults::V0_3, None)), [0; 0]);
-    assert_eq!(closed(config(Defaults::V0_4, None)), [22]);
-    assert_eq!(closed(config(Defaults::V0_4, Some("none"))), [22, 5432]);
+    assert_eq!(closed(config(None)), [22]);
+    assert_eq!(closed(config(Some("none"))), [22, 5432]);
 }
 
 #[test]
-fn a_load_balancer_gets_ipv6_only_with_the_new_defaults() {
-    for (defaults, given, expected) in [
-        (Defaults::V0_3, None, None),
-        (Defaults::V0_4, None, Some("::")),
-        (Defaults::V0_4, Some("0.0.0.0"), Some("0.0.0.0")),
-    ] {
-        let mut bench = Bench::with(config(defaults, None));
+fn a_load_balancer_gets_ipv6_unless_it_has_an_address() {
+    for (given, expected) in [(None, Some("::")), (Some("0.0.0.0"), Some("0.0.0.0"))] {
+        let mut bench = Bench::with(config(None));
         let host = HostRef::Certificate(1);
         let settings = BalancerHost {
             ip: given.map(String::from),

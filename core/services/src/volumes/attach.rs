@@ -133,7 +133,7 @@ impl Volumes {
     /// instance starts on a volume that a scale-down had left idle.
     ///
     /// Without `has_same_data`, the replaced volumes may have newer data than their replacements.
-    /// They then expire only if [`Self::time_for_outdated`] says so.
+    /// They then do not expire.
     pub(super) fn swap_volumes(
         &mut self,
         volumes: &BTreeSet<Arc<str>>,
@@ -153,11 +153,7 @@ impl Volumes {
         // During a dispute, the replaced volume may have the data of another instance, so it must
         // not expire.
         let is_disputed = id.as_ref().is_some_and(|id| self.dispute_of(id).is_some());
-        let time = id
-            .as_ref()
-            .and_then(|id| self.time_for_outdated(id, turn.apps()));
-        let may_expire = has_same_data || time.is_some();
-        let otherwise = if may_expire && !is_disputed {
+        let otherwise = if has_same_data && !is_disputed {
             Retention::Timed
         } else {
             Retention::Indefinite
@@ -169,7 +165,7 @@ impl Volumes {
             })
         };
         let is_decision = (is_disputed && resolves_dispute) || volumes.iter().any(is_warned_of);
-        let is_undecided = !may_expire && !is_decision;
+        let is_undecided = !has_same_data && !is_decision;
         let inherited = self.inherited_numbers(volumes, replace, turn.apps());
         for key in replace {
             let retention = self.retention_without_app(key, otherwise, turn.apps());
@@ -318,15 +314,6 @@ impl Volumes {
     pub fn time_for_copied(&self, id: &PathId, apps: Apps<'_>) -> Option<Duration> {
         let time = apps.config.keep_volumes.max(DAY);
         self.dispute_of(id).is_none().then_some(time)
-    }
-
-    /// The same for a volume that other data has replaced. With the defaults of 0.4.0 it does not
-    /// expire. Other clusters may rely on the expiry to free the space, as after nightly restores.
-    pub fn time_for_outdated(&self, id: &PathId, apps: Apps<'_>) -> Option<Duration> {
-        if apps.config.defaults.has_0_4() || id.is_named_volume() {
-            return None;
-        }
-        self.time_for_copied(id, apps)
     }
 
     /// Like [`Self::detach_as_replaced`]. With `is_undecided`, a warning asks users to decide about

@@ -27,9 +27,7 @@ const SPARES_MAX: usize = 1_000;
 /// The time within which a connected agent is expected to offer a replaced volume, even if the task
 /// that used the volume had a long grace period.
 const SEEN_WITHIN: Duration = Duration::from_secs(3600);
-/// The retention time (100 years) that is stored for volumes that must never expire. It is needed
-/// because release 0.2.0 ignores [`Retention`], and deletes every retained volume at its `until`
-/// time.
+/// The retention time (100 years) that is stored for volumes that must never expire.
 const NO_END: Duration = DAY.saturating_mul(100 * 365);
 
 pub type KeptVolumes = BTreeMap<Arc<str>, Kept>;
@@ -61,7 +59,7 @@ pub struct Kept {
     #[serde(default)]
     pub(super) number: Option<u32>,
     /// Whether the volume may have newer data than its replacement, and no user has decided about
-    /// it yet. Its retention is never `Timed`, so that release 0.3.0 keeps it too.
+    /// it yet. Its retention is never `Timed`.
     #[serde(default)]
     pub(super) is_undecided: bool,
 }
@@ -131,7 +129,6 @@ impl Volumes {
     /// may block or unblock its launches.
     fn put_kept(&mut self, key: &Arc<str>, mut kept: Kept, turn: &mut Turn<'_>) {
         if kept.retention != Retention::Timed {
-            // Release 0.2.0 ignores the retention, and would delete the volume at `until`.
             kept.until = after(turn.now.wall, NO_END);
             self.timers.cancel(&Timer::Kept(Arc::clone(key)));
         }

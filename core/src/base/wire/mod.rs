@@ -115,6 +115,13 @@ pub fn decode_exact<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError>
     read(bytes, true)
 }
 
+/// Whether release 0.4.0 or an earlier one has written this envelope.
+#[must_use]
+pub fn is_up_to_0_4(bytes: &[u8]) -> bool {
+    let version = bytes.first_chunk::<2>();
+    version.is_some_and(|version| u16::from_le_bytes(*version) <= OF_0_4)
+}
+
 fn read<T: DeserializeOwned>(bytes: &[u8], exact: bool) -> Result<T, DecodeError> {
     let Some((version, body)) = bytes.split_first_chunk::<2>() else {
         return Err(DecodeError::Short(bytes.len()));

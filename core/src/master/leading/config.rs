@@ -21,7 +21,7 @@ impl RateLimit {
     }
 }
 
-/// A leading master's timeouts and limits. With the defaults, it behaves as Mesos does.
+/// A leading master's timeouts and limits.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
@@ -70,12 +70,15 @@ pub struct Config {
     pub region: Option<String>,
     /// Shortens `agent_reregister_timeout` after a change of leader, unless the masters have all
     /// just started or more than half of the agents are missing.
+    #[serde(default)]
     pub agent_failover_timeout: Option<Duration>,
     /// If more than half of the agents stop answering, the leader waits this long before it marks
     /// any of them unreachable.
+    #[serde(default)]
     pub mass_failure_timeout: Option<Duration>,
     /// How long capacity is held, as it becomes free, for a claim that cannot preempt and names no
     /// time of its own. With `None`, nothing is gathered for such claims.
+    #[serde(default)]
     pub hold_timeout: Option<Duration>,
 }
 
@@ -84,6 +87,13 @@ impl Config {
     #[must_use]
     pub fn agent_timeout(&self) -> Duration {
         self.agent_ping_timeout * self.max_agent_ping_timeouts
+    }
+
+    /// The `agent_failover_timeout` that suits the settings for pings.
+    #[must_use]
+    pub fn automatic_failover_timeout(&self) -> Duration {
+        // Very short pings would leave running agents too little time to find a new leader.
+        self.agent_timeout().max(Duration::from_secs(10))
     }
 
     /// How long agents may take to re-register after a change of leader, provided that most agents
@@ -99,6 +109,24 @@ impl Config {
 
 impl Default for Config {
     fn default() -> Config {
+        let mut config = Config {
+            agent_ping_timeout: Duration::from_secs(3),
+            // The order with the fewest failed launches in `reports/published/planner.md`.
+            agent_order: "gpupacking".parse().expect("it is the name of an order"),
+            offer_timeout: Some(Duration::from_secs(30)),
+            mass_failure_timeout: Some(Duration::from_mins(10)),
+            hold_timeout: Some(Duration::from_mins(5)),
+            ..Config::of_mesos()
+        };
+        config.agent_failover_timeout = Some(config.automatic_failover_timeout());
+        config
+    }
+}
+
+impl Config {
+    /// The settings with which a master behaves as Mesos does.
+    #[must_use]
+    pub fn of_mesos() -> Config {
         Config {
             agent_ping_timeout: Duration::from_secs(15),
             max_agent_ping_timeouts: 5,

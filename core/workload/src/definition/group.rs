@@ -102,7 +102,7 @@ impl GroupSpec {
             // The volumes belong to the whole group, so every member gets their grace period.
             let spec = &mut member.spec;
             let has_image = spec.container.iter().any(|own| own.image.is_some());
-            let default_grace = spec.defaults.kill_grace(has_volumes, has_image);
+            let default_grace = super::default_kill_grace(has_volumes, has_image);
             spec.kill_grace = spec.kill_grace.or(default_grace);
             let mut room = Room::new(&resources.filter(|item| item.kind.disk.is_none()));
             let mut own = placement.clone();

@@ -2,7 +2,7 @@
 
 mod check;
 mod container;
-mod defaults;
+mod conventions;
 mod fetch;
 mod group;
 mod limits;
@@ -18,7 +18,7 @@ pub use container::{
     Container, ContainerKind, DiskKind, LinuxInfo, NamedNetwork, Network, PersistentVolume, Volume,
     VolumeSource,
 };
-pub use defaults::{Defaults, UnknownDefaults};
+pub use conventions::{Conventions, default_kill_grace};
 pub use fetch::Fetch;
 pub use group::{GroupMember, GroupSpec, SharedDirectory, TaskAmounts};
 pub use limits::{Limit, ResourceLimits};

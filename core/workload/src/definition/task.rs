@@ -1,7 +1,7 @@
 //! The description of one task, and its translation to `TaskInfo`.
 
 use super::{
-    Container, Defaults, Fetch, HealthCheck, LinuxInfo, Mount, Network, Port, ResourceLimits,
+    Container, Conventions, Fetch, HealthCheck, LinuxInfo, Mount, Network, Port, ResourceLimits,
     Secrets,
 };
 use crate::{Placement, messages};
@@ -62,9 +62,9 @@ pub struct TaskSpec {
     /// How much the task may use beyond its resources.
     #[serde(default)]
     pub limits: ResourceLimits,
-    /// The cluster's defaults, which decide what the fields above leave open.
-    #[serde(default)]
-    pub defaults: Defaults,
+    /// How the image starts and stops.
+    #[serde(default, rename = "defaults")]
+    pub conventions: Conventions,
     /// The names of the command's variables that yield to an image's variable of the same name.
     #[serde(default)]
     pub default_variables: Vec<String>,
@@ -122,7 +122,7 @@ impl TaskSpec {
     #[must_use]
     pub fn follows_docker(&self) -> bool {
         let has_image = self.container.iter().any(|own| own.image.is_some());
-        has_image && self.defaults.has_0_4()
+        has_image && self.conventions == Conventions::Docker
     }
 
     /// Returns whether the scheduler is to set `HOST` to the agent's name. Images have their own

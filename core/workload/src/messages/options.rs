@@ -75,7 +75,6 @@ pub(super) fn of_docker(
     })
 }
 
-/// Leaves an empty message out, so that the launches of existing clusters do not change.
 fn unless_empty(options: v1::ContainerOptions) -> Option<Box<v1::ContainerOptions>> {
     (options != v1::ContainerOptions::default()).then(|| Box::new(options))
 }

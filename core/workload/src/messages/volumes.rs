@@ -48,7 +48,7 @@ pub(crate) fn has_volumes(placement: &Placement) -> bool {
 }
 
 /// The options for the volumes in `placement`, which all tasks in `specs` share, and for their
-/// named volumes. `None` leaves the volumes to Mesos' conventions.
+/// named volumes. `None` if there are no volumes.
 pub(crate) fn volume_options<'a>(
     specs: impl IntoIterator<Item = &'a TaskSpec>,
     placement: &Placement,
@@ -57,9 +57,6 @@ pub(crate) fn volume_options<'a>(
     let mut has_image = false;
     let mut is_enforced = false;
     for spec in specs {
-        if !spec.defaults.has_0_4() {
-            return None;
-        }
         if let Some(container) = &spec.container {
             has_any |= !container.mounts.is_empty();
             has_image |= container.image.is_some();

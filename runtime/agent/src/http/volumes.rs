@@ -70,12 +70,8 @@ impl AgentHttp {
     }
 
     /// The space that the volumes may still fill, apart from those with the ids `except`. A volume
-    /// that was not measured yet counts as empty. Only the backups of a scheduler with the defaults
-    /// of 0.4.0 (`is_strict`) leave that space alone: other clusters may have no other space.
-    async fn promises(&self, except: &[String], is_strict: bool) -> Promises {
-        if !is_strict {
-            return Promises::default();
-        }
+    /// that was not measured yet counts as empty.
+    async fn promises(&self, except: &[String]) -> Promises {
         let all = self.node.inspect(|node| node.total().volumes()).await;
         let all = all.unwrap_or_default();
         let statuses = self.executors.volume_statuses(&all);

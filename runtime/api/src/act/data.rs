@@ -18,8 +18,8 @@ pub(crate) fn add_effects(all: &[Stored], act: &Act, preview: &mut Preview) {
         match &stored.volumes {
             Some(listed) => preview.effects.extend(effects(listed, agents)),
             None => preview.effects.push(format!(
-                "Warning: the scheduler {} has not listed its volumes. If it runs without \
-                 --keep_volumes, an instance with a volume there restarts on an empty volume.",
+                "Warning: the scheduler {} has not listed its volumes. An instance with a volume \
+                 there waits until you run `tepui volumes restore` or `tepui volumes set-aside`.",
                 start(&stored.scheduler, 80)
             )),
         }
@@ -51,11 +51,6 @@ fn effects(all: &Listed, agents: &[String]) -> Vec<String> {
                 "Warning: the volume {app} is there. Its apps and jobs wait until the host \
                  returns, or until you run `tepui volumes restore` or `tepui volumes set-aside`."
             )
-        } else if all.keep_seconds == 0 && volume.state == "used" {
-            format!(
-                "Warning: {app} restarts on an EMPTY volume, because its scheduler runs without \
-                 --keep_volumes."
-            )
         } else {
             format!(
                 "Warning: {app} has its data there, and waits until the host returns, or until you \
@@ -85,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_running_instance_without_keep_volumes_starts_empty() {
+    fn an_instance_waits_for_its_volume_whatever_the_keep_time() {
         let first_effect = |keep: u32, state: &str| {
             let volume = json!({ "appId": "/db", "agentId": "S1", "state": state });
             let all = json!({ "keepSeconds": keep, "reclaimsEarly": false, "volumes": [volume] });
@@ -93,7 +88,7 @@ mod tests {
             assert_eq!(effects(&all, &["S2".to_string()]), [""; 0]);
             effects(&all, &["S1".to_string()]).remove(0)
         };
-        assert!(first_effect(0, "used").contains("/db restarts on an EMPTY volume"));
+        assert!(first_effect(0, "used").contains("waits until the host returns"));
         assert!(first_effect(0, "idle").contains("waits until the host returns"));
         assert!(first_effect(60, "used").contains("waits until the host returns"));
     }

@@ -304,14 +304,8 @@ fn of_run(
     Ok(RoomAnswer::of(capacity.run(scheduler, &job)?, fits, waits))
 }
 
-fn read_change(
-    export: &Export,
-    scheduler: &FrameworkId,
-    definition: &Value,
-) -> Result<Change, Failure> {
-    let apps = framework_of(export, scheduler).and_then(Framework::apps);
-    let defaults = apps.map(|apps| apps.config.defaults).unwrap_or_default();
-    match tepui_formats::app_or_group_with(definition, defaults) {
+fn read_change(definition: &Value) -> Result<Change, Failure> {
+    match tepui_formats::app_or_group(definition) {
         Ok((change, _)) => Ok(change),
         Err(_) => Err("the definition cannot be read".into()),
     }
@@ -325,8 +319,7 @@ fn of_app(
     question: &AppQuestion,
 ) -> Result<RoomAnswer, Failure> {
     let read = |definition| -> Result<_, Failure> {
-        // Read it with the cluster's defaults, so that the keys that it ignores do not count.
-        if let Change::Apps { mut apps, .. } = read_change(export, scheduler, definition)?
+        if let Change::Apps { mut apps, .. } = read_change(definition)?
             && let Some((_, AppChange::Replace(app))) = apps.pop()
         {
             return Ok(app);

@@ -19,7 +19,6 @@ use std::collections::BTreeSet;
 use tepui_core::resources::Scalar;
 use tepui_services::App;
 use tepui_services::placement::UpgradeLimits;
-use tepui_workload::Defaults;
 
 #[derive(Deserialize)]
 struct DryRun {
@@ -41,7 +40,7 @@ struct Sides {
 
 impl Sides {
     /// `current` is the app's current JSON, or null.
-    fn of(change: &Change, current: &Value, defaults: Defaults) -> Sides {
+    fn of(change: &Change, current: &Value) -> Sides {
         let mut sides = Sides {
             old: None,
             new: None,
@@ -51,7 +50,7 @@ impl Sides {
             sides.old = compare::stored_app(current);
         }
         if let Change::PutApp { definition } | Change::PutPod { definition } = change {
-            sides.replace(compare::new_app(definition, sides.old.as_ref(), defaults));
+            sides.replace(compare::new_app(definition, sides.old.as_ref()));
         }
         sides
     }
@@ -160,7 +159,7 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Res
     let DryRun { tepui: report, .. } = forced.read()?;
     let mut plan = describe(change, &id, current.as_ref(), call);
     let current = current.unwrap_or_default();
-    let sides = Sides::of(change, &current, report.cluster_defaults());
+    let sides = Sides::of(change, &current);
     if !report.unchanged {
         say_settings(&mut plan, change, &sides);
     }
@@ -173,7 +172,7 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Res
     }
     say_effects(&mut plan, to, change, &current, sides, forced)?;
     if let Change::PutGroup { definition } = change {
-        groups::say_exposure(&mut plan, definition, report.cluster_defaults());
+        groups::say_exposure(&mut plan, definition);
     }
     separation::describe(&mut plan, to, change, &current, &report)?;
     plan.planned.only_adds &= !is_locked && plan.planned.preview.ends == 0;
@@ -246,7 +245,7 @@ fn say_effects(
             *keep = stored["backup"]["keep"].clone();
         }
         plan.say_differences([&stored, &earlier], &earlier);
-        sides.replace(compare::read_app(&earlier, Defaults::NEWEST));
+        sides.replace(compare::read_app(&earlier));
     }
     say_steps(plan, dry_run, change, &sides)?;
     let replaced = replaced(dry_run)?;
@@ -545,7 +544,7 @@ mod tests {
     fn a_change_that_ends_or_deletes_backups_says_so() {
         let app = |backup: Value| {
             let app = json!({ "id": "/app", "cmd": "true", "backup": backup });
-            compare::read_app(&app, Defaults::NEWEST).unwrap()
+            compare::read_app(&app).unwrap()
         };
         let old = app(json!({ "every": "daily", "keep": 30 }));
         let effect = |new| effect_on_backups(&old, &app(new)).unwrap_or_default();

@@ -14,11 +14,11 @@ use tepui_formats::marathon::read::{self, AppUpdate, Problems};
 use tepui_formats::{Hints, chronos};
 use tepui_jobs::{Calendar, Job, Schedule};
 use tepui_services::{App, AppChange, Change, PathId};
-use tepui_workload::Defaults;
+use tepui_workload::Conventions;
 
 /// Reads one app or pod. `None` if this release cannot read it.
-pub(super) fn read_app(json: &Value, defaults: Defaults) -> Option<App> {
-    let (Change::Apps { mut apps, .. }, _) = read::definition(json, defaults).ok()? else {
+pub(super) fn read_app(json: &Value) -> Option<App> {
+    let (Change::Apps { mut apps, .. }, _) = read::definition(json).ok()? else {
         return None;
     };
     let (_, AppChange::Replace(app)) = apps.pop()? else {
@@ -31,7 +31,7 @@ pub(super) fn read_app(json: &Value, defaults: Defaults) -> Option<App> {
 
 /// Reads an app or a pod in a scheduler's response, with the number of instances that it defines.
 pub(super) fn stored_app(response: &Value) -> Option<App> {
-    let mut app = read_app(response, Defaults::NEWEST).or_else(|| read_leniently(response))?;
+    let mut app = read_app(response).or_else(|| read_leniently(response))?;
     app.instances = defined_instances(response).unwrap_or(app.instances);
     Some(app)
 }
@@ -44,12 +44,12 @@ fn read_leniently(response: &Value) -> Option<App> {
     Some(app)
 }
 
-/// The app that results if `written` replaces `old`, in a cluster with these defaults.
-pub(super) fn new_app(written: &Value, old: Option<&App>, defaults: Defaults) -> Option<App> {
+/// The app that results if `written` replaces `old`.
+pub(super) fn new_app(written: &Value, old: Option<&App>) -> Option<App> {
     let mut new = if is_pod(written) {
-        read_app(written, defaults)?
+        read_app(written)?
     } else {
-        let problems = Problems::with(defaults);
+        let problems = Problems::default();
         let (_, AppUpdate::Patch(patch)) = read::app_update(&problems.root(written), None, false)
         else {
             return None;
@@ -57,11 +57,9 @@ pub(super) fn new_app(written: &Value, old: Option<&App>, defaults: Defaults) ->
         patch.apply(old, &mut Hints::default()).ok()?
     };
     new.normalise();
+    new.inherit_conventions(old);
     let old_ports = old.map_or(&[][..], |old| &old.ports);
-    // In an older cluster, no app gets its first internal port.
-    let may_be_internal = defaults.has_0_4() || old_ports.iter().any(|port| port.is_internal);
     for (index, port) in new.ports.iter_mut().enumerate() {
-        port.is_internal &= may_be_internal;
         // A port that asks for any service port keeps the one that it has.
         if let (0, Some(before)) = (port.service_port, old_ports.get(index)) {
             port.service_port = before.service_port;
@@ -167,7 +165,6 @@ pub(super) fn jobs(
     stored: &Value,
     written: &Value,
     basis: Option<Basis>,
-    release: Defaults,
     now: Wall,
 ) -> Option<[Value; 2]> {
     let read = |json, defaults: &chronos::read::Defaults| {
@@ -181,9 +178,9 @@ pub(super) fn jobs(
         mem: basis.default_mem,
         disk: basis.default_disk,
         epsilon: Duration::try_from_secs_f64(basis.default_epsilon_seconds).ok()?,
-        release,
     };
     let mut new = read(written, &defaults)?;
+    new.conventions = Conventions::inherited(new.conventions, old.conventions);
     // A job without a trigger runs once, now. The preview has a sentence for that.
     let has = |key: &str| !is_empty(&written[key]) && written[key] != false;
     let runs_once = !has("schedule") && !has("parents") && !has("manual");

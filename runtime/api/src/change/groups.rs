@@ -5,11 +5,10 @@ use crate::query::start;
 use serde_json::Value;
 use tepui_formats::marathon::read;
 use tepui_services::{App, Change};
-use tepui_workload::Defaults;
 
 /// Says which addresses the group's apps publish, and which apps cannot move to another host.
-pub(super) fn say_exposure(plan: &mut Plan, definition: &Value, defaults: Defaults) {
-    let Ok((Change::Group { group, .. }, _)) = read::definition(definition, defaults) else {
+pub(super) fn say_exposure(plan: &mut Plan, definition: &Value) {
+    let Ok((Change::Group { group, .. }, _)) = read::definition(definition) else {
         return;
     };
     let mut apps: Vec<&App> = Vec::new();

@@ -153,9 +153,8 @@ fn define(to: &mut Connection<'_>, name: &str, definition: &Value) -> Result<Pla
     if let Some(current) = &current {
         plan.say(REPLACES);
         let basis = replies[0].parse().ok().map(|Status { basis }| basis);
-        let release = checked.cluster_defaults();
         let now = Wall(to.now().0.cast_signed());
-        if let Some([old, new]) = compare::jobs(current, definition, basis, release, now) {
+        if let Some([old, new]) = compare::jobs(current, definition, basis, now) {
             plan.say_differences([&old, &new], definition);
         }
     }

@@ -253,7 +253,7 @@ pub struct Planned {
     /// The scheduler's warnings about settings that are valid, but probably unintended.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hints: Vec<String>,
-    /// For a change of apps: the release whose defaults the cluster has, unless that is 0.3.
+    /// For a change of apps: always `0.4`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub defaults: Option<String>,
     /// The volumes that the change leaves behind, and those that start empty.

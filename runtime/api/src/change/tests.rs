@@ -4,7 +4,6 @@ use crate::schedulers::{Call, Reply};
 use serde_json::{Value, json};
 use tepui_core::time::Wall;
 use tepui_formats::chronos;
-use tepui_workload::Defaults;
 
 fn effects([old, new]: [Value; 2], written: &Value) -> Vec<String> {
     let mut plan = Plan::new(["Change", "Changed"], "it", Call::get(String::new()));
@@ -21,11 +20,11 @@ fn app(keys: &Value) -> Value {
 }
 
 /// What a preview lists if an app with the keys `old` gets the keys `new` instead.
-fn changes(defaults: Defaults, old: &Value, new: &Value) -> Vec<String> {
-    let stored = tepui_formats::write_app(&compare::new_app(&app(old), None, defaults).unwrap());
+fn changes(old: &Value, new: &Value) -> Vec<String> {
+    let stored = tepui_formats::write_app(&compare::new_app(&app(old), None).unwrap());
     let old = compare::stored_app(&stored).unwrap();
     let written = app(new);
-    let new = compare::new_app(&written, Some(&old), defaults).unwrap();
+    let new = compare::new_app(&written, Some(&old)).unwrap();
     effects(
         [&old, &new].map(|app| compare::settings(app, &written)),
         &written,
@@ -62,7 +61,7 @@ fn defaults_and_other_spellings_are_no_changes() {
             json!({ "publish": "Shop.Example.", "allowFrom": ["b", "a", "/b"] }),
         ),
     ] {
-        assert_eq!(changes(Defaults::NEWEST, &old, &new), [""; 0], "{new}");
+        assert_eq!(changes(&old, &new), [""; 0], "{new}");
     }
 }
 
@@ -75,7 +74,7 @@ fn an_omitted_setting_returns_to_its_default_and_secrets_stay_hidden() {
         "Changes mem from 512 to 128.",
         r#"Sets rollout to {"deadlineSeconds":60}."#,
     ];
-    assert_eq!(changes(Defaults::NEWEST, &old, &new), expected);
+    assert_eq!(changes(&old, &new), expected);
 }
 
 #[test]
@@ -84,7 +83,7 @@ fn the_parameters_of_an_added_or_removed_container_stay_hidden() {
     let docker = json!({ "image": "web", "parameters": parameters });
     let with = json!({ "container": { "type": "DOCKER", "docker": docker } });
     for (old, new) in [(&with, &json!({})), (&json!({}), &with)] {
-        let listed = changes(Defaults::NEWEST, old, new).join("\n");
+        let listed = changes(old, new).join("\n");
         assert!(
             listed.contains("container") && !listed.contains("hidden"),
             "{listed}"
@@ -93,13 +92,20 @@ fn the_parameters_of_an_added_or_removed_container_stay_hidden() {
 }
 
 #[test]
-fn only_a_cluster_with_the_newer_defaults_lists_the_newer_keys() {
+fn a_file_that_omits_the_conventions_keeps_them() {
+    let old = json!({ "image": "web", "conventions": "mesos" });
+    assert_eq!(changes(&old, &json!({ "image": "web" })), [""; 0]);
+    let new = json!({ "image": "web", "conventions": "docker" });
+    assert!(changes(&old, &new)[0].contains("conventions"));
+}
+
+#[test]
+fn the_options_of_a_container_are_listed() {
     let container = json!({ "type": "DOCKER", "docker": { "image": "web" } });
     let old = json!({ "container": container });
     let new = json!({ "container": container, "workdir": "/etc" });
     let set = [r#"Sets workdir to "/etc"."#];
-    assert_eq!(changes(Defaults::V0_4, &old, &new), set);
-    assert_eq!(changes(Defaults::V0_3, &old, &new), [""; 0]);
+    assert_eq!(changes(&old, &new), set);
 
     let stored = json!({
         "name": "report", "command": "x", "manual": true, "cpus": 2.0, "epsilon": "PT60S",
@@ -108,10 +114,8 @@ fn only_a_cluster_with_the_newer_defaults_lists_the_newer_keys() {
     let mut written = stored.clone();
     written["workdir"] = json!("/etc");
     written.as_object_mut().unwrap().remove("cpus");
-    let sides = |release| compare::jobs(&stored, &written, None, release, Wall(0)).unwrap();
-    let of_job = |release| effects(sides(release), &written);
-    assert_eq!(of_job(Defaults::V0_4), set);
-    assert_eq!(of_job(Defaults::V0_3), [""; 0]);
+    let sides = compare::jobs(&stored, &written, None, Wall(0)).unwrap();
+    assert_eq!(effects(sides, &written), set);
 }
 
 /// What a preview lists if a job that was posted with the keys `old` gets the keys `new` instead.
@@ -131,7 +135,7 @@ fn job_changes(old: &Value, shown: Option<&str>, new: &Value) -> Vec<String> {
         stored["schedule"] = json!(shown);
     }
     let basis = serde_json::from_value(super::job_basis(&job, &defaults, "cron")).unwrap();
-    let sides = compare::jobs(&stored, &written, Some(basis), Defaults::NEWEST, now);
+    let sides = compare::jobs(&stored, &written, Some(basis), now);
     effects(sides.unwrap(), &written)
 }
 

@@ -5,7 +5,6 @@ use super::{App, Connection, Notices, Progress, Rollout, Rows, Stop};
 use crate::query::start;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use tepui_workload::Defaults;
 
 pub(crate) const DEPLOYMENTS: &str = "/v2/deployments?embed=tepui";
 
@@ -128,13 +127,12 @@ impl StepProgress<'_> {
 
 report! {
     /// The key `tepui` of the response to a change of apps, and the response to a check of a job.
-    /// A scheduler of release 0.3.0 reports no `defaults`.
     #[derive(Debug, Default, Deserialize)]
     #[serde(default)]
     pub struct ChangeReport {
         /// Warnings about settings that are valid, but probably unintended.
         pub hints: Vec<String> => "hints",
-        /// For a dry run: the release whose defaults the cluster has, unless that is 0.3.
+        /// For a dry run: always `0.4`. Without it, release 0.4.0 previews with other rules.
         pub defaults: Option<String> => "defaults" if some,
         /// Whether the deployment begins paused.
         pub paused: bool => "paused" if set,
@@ -148,16 +146,6 @@ report! {
         /// Only for a pod, whose response is its definition.
         pub version: Option<String> => "version" if some,
         pub deployment_id: Option<String> => "deploymentId" if some,
-    }
-}
-
-impl ChangeReport {
-    /// The defaults with which the scheduler reads definitions.
-    pub(crate) const fn cluster_defaults(&self) -> Defaults {
-        match self.defaults {
-            Some(_) => Defaults::NEWEST,
-            None => Defaults::V0_3,
-        }
     }
 }
 

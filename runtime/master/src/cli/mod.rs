@@ -47,6 +47,7 @@ use tepui_process::net::masters::{ClusterIdentity, LocalMaster};
 use tokio::runtime::Handle as Runtime;
 use tokio::sync::Notify;
 use tuning::Tuning;
+use waits::Timeout;
 
 /// Flags of `tepui master`.
 #[derive(Clone, Debug, Args)]
@@ -91,7 +92,7 @@ pub struct Flags {
     /// The cluster's name, as shown in the web UI and in /state.
     #[arg(long, env = "TEPUI_CLUSTER", default_value = "")]
     pub(crate) cluster: String,
-    /// How long an agent may take to answer a ping [default: 15secs].
+    /// How long an agent may take to answer a ping [default: 3secs].
     #[arg(
         long = "agent_ping_timeout",
         env = "TEPUI_AGENT_PING_TIMEOUT",
@@ -123,7 +124,7 @@ pub struct Flags {
     )]
     pub(crate) allocation_interval: Option<Duration>,
     /// The order in which agents are offered: random, firstfit, bestfit, worstfit, dotprod,
-    /// gpupacking, fgd, fgdx or fgdq40. 'tepui init' sets gpupacking [default: random].
+    /// gpupacking, fgd, fgdx or fgdq40 [default: gpupacking].
     #[arg(long = "agent_order", env = "TEPUI_AGENT_ORDER")]
     pub(crate) agent_order: Option<AgentOrder>,
     /// A file with one host name per line, reloaded every second. Agents on other hosts keep their
@@ -140,14 +141,14 @@ pub struct Flags {
     /// them, but only publishes them in /flags.
     #[arg(long = "cluster_settings", hide = true)]
     cluster_settings: Option<String>,
-    /// How long a framework may hold an offer before the offer is rescinded [default: forever;
-    /// 'tepui init' sets 30secs].
-    #[arg(long = "offer_timeout", env = "TEPUI_OFFER_TIMEOUT", value_parser = duration::parse)]
-    pub(crate) offer_timeout: Option<Duration>,
+    /// How long a framework may hold an offer before the offer is rescinded, or none [default:
+    /// 30secs].
+    #[arg(long = "offer_timeout", env = "TEPUI_OFFER_TIMEOUT", value_parser = Timeout::parse)]
+    offer_timeout: Option<Timeout>,
     /// How long capacity that becomes free is held for work that fits nowhere, if no task can be
-    /// preempted for it [default: nothing is held; 'tepui init' sets 5mins].
+    /// preempted for it, or none [default: 5mins].
     #[arg(long = "hold_timeout", env = "TEPUI_HOLD_TIMEOUT", value_parser = hold_timeout)]
-    hold_timeout: Option<Duration>,
+    hold_timeout: Option<Timeout>,
     /// Publishes the leader in ZooKeeper for clients that look for it there:
     /// zk://host:port[,host:port..]/path. The masters' elections do not need ZooKeeper.
     #[cfg(feature = "zookeeper")]
@@ -185,8 +186,8 @@ pub struct Flags {
     )]
     pub(crate) certificate_lifetime: Duration,
     /// How many previous values of each secret are kept, so that an app can roll back to the value
-    /// that worked. Upgrade all masters first, and use the same value on all of them.
-    #[arg(long = "secret_history", env = "TEPUI_SECRET_HISTORY", default_value_t = 0,
+    /// that worked. Use the same value on all of them.
+    #[arg(long = "secret_history", env = "TEPUI_SECRET_HISTORY", default_value_t = 5,
           value_parser = crate::secrets::history_length)]
     pub(crate) secret_history: u8,
     #[command(flatten)]
@@ -290,8 +291,8 @@ impl Flags {
         self.waits
             .apply(leading, self.agent_reregister_timeout.is_some());
         leading.agent_order = self.agent_order.unwrap_or(leading.agent_order);
-        leading.offer_timeout = self.offer_timeout.or(leading.offer_timeout);
-        leading.hold_timeout = self.hold_timeout.or(leading.hold_timeout);
+        Timeout::apply(self.offer_timeout, &mut leading.offer_timeout);
+        Timeout::apply(self.hold_timeout, &mut leading.hold_timeout);
         leading.region = self.domain.as_ref().map(|domain| domain.region.clone());
         self.tuning.apply(&mut config);
         config.registry.format = format::get().clone();
@@ -300,15 +301,15 @@ impl Flags {
     }
 }
 
-fn hold_timeout(text: &str) -> Result<Duration, String> {
-    let timeout = duration::parse(text).map_err(|error| error.to_string())?;
-    if timeout < Duration::from_secs(1) || timeout > HOLD_FOR_MAX {
+fn hold_timeout(text: &str) -> Result<Timeout, String> {
+    let given = Timeout::parse(text)?;
+    if let Timeout(Some(timeout)) = given
+        && (timeout < Duration::from_secs(1) || timeout > HOLD_FOR_MAX)
+    {
         let most = duration::format(HOLD_FOR_MAX);
-        return Err(format!(
-            "use a time from 1secs to {most}, or leave the flag out"
-        ));
+        return Err(format!("use a time from 1secs to {most}, or none"));
     }
-    Ok(timeout)
+    Ok(given)
 }
 
 impl Flags {

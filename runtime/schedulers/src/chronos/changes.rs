@@ -51,10 +51,9 @@ pub async fn answer(
             if post.job.secrets.names().into_iter().all(sees) {
                 check_secrets(api, std::slice::from_ref(&post), &hints).await?;
             }
-            let defaults = api.settings.defaults.release;
             return Ok(write::report(&ChangeReport {
                 hints: hints.list(),
-                defaults: defaults.has_0_4().then(|| defaults.to_string()),
+                defaults: Some(String::from("0.4")),
                 ..ChangeReport::default()
             }));
         }
@@ -237,7 +236,7 @@ async fn one(api: &Api, body: Bytes, hints: &Hints) -> Result<Post, Refusal> {
     aside(effort(&body), move || {
         let job = parse(&body)?;
         let post = read::post(&job, &settings.defaults, now())?;
-        hints.collect(|hints| read::add_hints(&job, &post.job, &settings.defaults, hints));
+        hints.collect(|hints| read::add_hints(&job, &post.job, hints));
         Ok(post)
     })
     .await
@@ -268,7 +267,7 @@ async fn post_many(api: &Api, body: Bytes, hints: Hints) -> Result<Request, Refu
         let read = |(index, job)| {
             let post = read::post(job, &settings.defaults, now)
                 .map_err(|why| format!("entry {index} of the list: {why}"))?;
-            hints.collect(|hints| read::add_hints(job, &post.job, &settings.defaults, hints));
+            hints.collect(|hints| read::add_hints(job, &post.job, hints));
             Ok(post)
         };
         let posts: Result<_, String> = list.iter().enumerate().map(read).collect();

@@ -11,6 +11,7 @@ use std::time::Duration;
 use tepui_http::notify::{Format, Receiver};
 use tepui_jobs::{Config, Jobs, Request};
 use tepui_process::cli::Failure;
+use tepui_workload::Conventions;
 
 /// Flags of `tepui cron`.
 #[derive(Clone, Debug, Args)]
@@ -105,7 +106,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
         history: flags.job_results_max,
         user: flags.instance.default_user()?,
         queue: flags.queue.config(),
-        defaults: flags.instance.defaults,
+        earlier_conventions: flags.instance.defaults.unwrap_or(Conventions::Mesos),
         ..Config::default()
     };
     let settings = Settings {
@@ -114,7 +115,6 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
             mem: flags.task_mem,
             disk: flags.task_disk,
             epsilon: Duration::from_secs(flags.task_epsilon.into()),
-            release: flags.instance.defaults,
         },
         default_user: config.user.clone(),
         history_limit: flags.job_history_limit,

@@ -13,7 +13,7 @@ use tepui_process::http::browser::Authority;
 use tepui_process::net::address;
 use tepui_process::net::find::Masters;
 use tepui_recorder::{Recording, RecordingFlags};
-use tepui_workload::{DefaultUser, Defaults};
+use tepui_workload::{Conventions, DefaultUser};
 
 /// The constants that differ between `tepui service` and `tepui cron`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,10 +67,9 @@ pub struct InstanceFlags {
     /// [default: marathon for service, chronos for cron].
     #[arg(long, env = "TEPUI_FRAMEWORK_NAME", alias = "mesos_framework_name")]
     framework_name: Option<String>,
-    /// The release whose defaults apply: 0.3 or 0.4. With 0.4, images get what Docker gives them,
-    /// and the keys that 0.3.0 ignored take effect. Running tasks change when they restart.
-    #[arg(long, env = "TEPUI_DEFAULTS", default_value_t = Defaults::default())]
-    pub(super) defaults: Defaults,
+    /// A switch of release 0.4.0. Its value 0.4 says how the jobs of that release have run.
+    #[arg(long, env = "TEPUI_DEFAULTS", hide = true, value_parser = defaults)]
+    pub(super) defaults: Option<Conventions>,
     /// The role whose offers are used.
     #[arg(long, env = "TEPUI_MESOS_ROLE", default_value = "*")]
     pub(super) mesos_role: String,
@@ -97,6 +96,16 @@ pub struct InstanceFlags {
     pub(super) recording: RecordingFlags,
     #[command(flatten)]
     pub(super) parent: EndWithParent,
+}
+
+fn defaults(text: &str) -> Result<Conventions, &'static str> {
+    match text {
+        "0.4" | "0.4.0" => Ok(Conventions::Docker),
+        _ => Err(
+            "all clusters have one behaviour: remove this setting. Stored apps and jobs keep their \
+             data and environment. The changelog lists what changes",
+        ),
+    }
 }
 
 /// Reads a variable set by the scheduler that launched this process as a task. Returns `None`

@@ -38,7 +38,7 @@ pub struct Flags {
     #[arg(long, env = "TEPUI_LOCAL_PORT_MAX", default_value_t = 20_000)]
     local_port_max: u16,
     /// The TCP ports on which apps may make load balancers listen, such as 25,1024-65535, or none
-    /// [default: all; with --defaults=0.4, all from 1024 on except Tepui's own, and 80 and 443].
+    /// [default: all from 1024 on except Tepui's own, and 80 and 443].
     #[arg(long, env = "TEPUI_PUBLISHABLE_PORTS", value_name = "PORTS")]
     publishable_ports: Option<PortList>,
     /// A prefix for the names of the HOST and PORT variables of tasks.
@@ -73,15 +73,14 @@ pub struct Flags {
           default_value_t = Config::default().deployments_max as u32,
           value_parser = clap::value_parser!(u32).range(1..))]
     max_running_deployments: u32,
-    /// How long the persistent volumes of a deleted app can be recovered, such as 7days. With
-    /// 0secs, they are deleted with the app, and an instance whose agent is marked gone restarts on
-    /// an empty volume.
-    #[arg(long, env = "TEPUI_KEEP_VOLUMES", default_value = "0secs",
+    /// How long the persistent volumes of a deleted app can be recovered. With 0secs, they are
+    /// deleted with the app.
+    #[arg(long, env = "TEPUI_KEEP_VOLUMES", default_value = "7days",
           value_parser = tepui_mesos::duration::parse)]
     keep_volumes: Duration,
     /// Whether to delete kept volumes early when an app needs their disk space, provided that the
     /// app's author has permission to wipe them.
-    #[arg(long, env = "TEPUI_RECLAIM_VOLUMES", default_value_t = true, num_args = 0..=1,
+    #[arg(long, env = "TEPUI_RECLAIM_VOLUMES", default_value_t = false, num_args = 0..=1,
           default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
     reclaim_volumes: bool,
     /// The total size that the named volumes of a group may have, such as 100Gi,/shop=1Ti. A size
@@ -90,7 +89,7 @@ pub struct Flags {
     volume_limits: Option<VolumeLimits>,
     /// Whether a load balancer needs the permission 'balance' to send reports. Otherwise 'view' on
     /// the whole cluster suffices.
-    #[arg(long, env = "TEPUI_REQUIRE_BALANCE_PERMISSION", default_value_t = false, num_args = 0..=1,
+    #[arg(long, env = "TEPUI_REQUIRE_BALANCE_PERMISSION", default_value_t = true, num_args = 0..=1,
           default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
     require_balance_permission: bool,
     /// With top, the apps in each new top-level group get the role with the group's name.
@@ -159,7 +158,6 @@ impl Flags {
             user: self.instance.default_user()?,
             keep_volumes: self.keep_volumes,
             volume_limits: self.volume_limits.clone().unwrap_or_default(),
-            defaults: self.instance.defaults,
             reclaim: match self.reclaim_volumes {
                 true => Reclaim::ByPermission,
                 false => Reclaim::Never,

@@ -80,11 +80,7 @@ pub struct Settings {
 pub fn start(instance: Instance<Services>, settings: Settings) -> Router {
     let unchecked = probes::start(&instance);
     load::start(&instance);
-    agent_jobs::start(
-        &instance,
-        &settings.framework_name,
-        settings.config.defaults,
-    );
+    agent_jobs::start(&instance, &settings.framework_name);
     let events = events::Events::start(&instance);
     routes::router(instance, events, unchecked, settings)
 }

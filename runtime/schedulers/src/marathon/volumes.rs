@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tepui_http::secure::Expect;
 use tepui_services::{Access, App, PathId, Request, Services, VolumeState, VolumeView};
-use tepui_workload::Defaults;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -68,8 +67,6 @@ pub struct Measurements {
     /// The keys of the volume sets in which some data is missing. Each set holds the volumes of one
     /// app instance.
     missing: BTreeSet<Arc<str>>,
-    /// The cluster's defaults, which decide what happens to a volume that outgrows its size.
-    defaults: Defaults,
     /// The apps that mount each named volume.
     mounting: BTreeMap<PathId, Vec<PathId>>,
     /// The named volumes with a writer that has `enforceVolumeSize`.
@@ -80,14 +77,13 @@ impl Measurements {
     /// Starts a round with what it needs from the scheduler. Runs in the scheduler's loop.
     fn of(services: &Services) -> Measurements {
         let mut round = Measurements {
-            defaults: services.config().defaults,
             ..Measurements::default()
         };
         for view in services.named_volumes() {
             let name = view.id.shown();
             let mut apps = view.apps.iter().filter_map(|id| services.stored_app(id));
             let writes = |app: &App| app.access_to(&name) > Some(Access::Read);
-            if apps.any(|app| writes(app) && is_enforced(app, round.defaults)) {
+            if apps.any(|app| writes(app) && is_enforced(app)) {
                 round.enforced.insert(view.id.clone());
             }
             round.mounting.insert(view.id, view.apps);
@@ -158,12 +154,7 @@ impl Measurements {
                     self.alert_of_named(app, host, status)
                 } else {
                     let name = format!("'{path}' of {} on {host}", app.id);
-                    alert(
-                        &name,
-                        "persistent.size",
-                        status,
-                        is_enforced(app, self.defaults),
-                    )
+                    alert(&name, "persistent.size", status, is_enforced(app))
                 };
                 self.alerts.extend(alert.map(|one| (app.id.clone(), one)));
             }
@@ -180,9 +171,9 @@ fn persistence_id(view: &VolumeView, index: usize) -> String {
 }
 
 /// Whether a task of `app` is killed as soon as a volume exceeds its size.
-fn is_enforced(app: &App, defaults: Defaults) -> bool {
+fn is_enforced(app: &App) -> bool {
     let mut containers = app.container.iter();
-    !defaults.has_0_4() || containers.any(|container| container.options.enforces_volume_size)
+    containers.any(|container| container.options.enforces_volume_size)
 }
 
 /// `setting` is what the user must raise.

@@ -140,7 +140,6 @@ impl Host {
             flags.extend(self.id.map(|id| ("id", id.to_string())));
             flags.push(("masters", members.join(",")));
             flags.push(("fail_if_removed", String::from("true")));
-            flags.push(("agent_failover_timeout", String::from("auto")));
             flags.push((shared::FLAG, shared::describe(&self.config)));
         } else {
             flags.push(("master", self.masters().join(",")));

@@ -31,7 +31,7 @@ pub(in crate::cli) const AUTOMATIC: [&str; 7] = [
     "join_token",
 ];
 
-/// The flag of both schedulers that the file can set once, above all tables.
+/// The switch of both schedulers that release 0.4.0 has written above all tables.
 const DEFAULTS: &str = "defaults";
 
 /// The environment variable that passes the file's path to a component, for [`located`].
@@ -145,29 +145,11 @@ impl NodeConfig {
         Ok(NodeConfig { ip, components })
     }
 
-    /// The value of [`DEFAULTS`], if all of the host's schedulers have the same one.
-    fn common_defaults(&self) -> Option<&String> {
-        let schedulers = [Role::Service, Role::Cron];
-        let tables = schedulers
-            .iter()
-            .filter_map(|role| self.components.get(role));
-        let mut values = tables.map(|settings| settings.get(DEFAULTS));
-        let first = values.next()??;
-        values.all(|other| other == Some(first)).then_some(first)
-    }
-
     fn text(&self) -> String {
         let mut text = format!("{HEAD}ip = \"{}\"\n", self.ip);
-        let defaults = self.common_defaults();
-        if let Some(value) = defaults {
-            let _ = writeln!(text, "{DEFAULTS} = {}", Value::from(value.as_str()));
-        }
         for (role, settings) in &self.components {
             let _ = write!(text, "\n[{}]\n", role.name());
             for (key, value) in settings {
-                if key == DEFAULTS && defaults.is_some() {
-                    continue;
-                }
                 let number = value.parse::<i64>().ok();
                 let number = number.filter(|number| number.to_string() == *value);
                 let value = number.map_or_else(|| Value::from(value.as_str()), Value::from);
@@ -387,7 +369,7 @@ http_port = 4400
     }
 
     #[test]
-    fn one_line_gives_both_schedulers_their_defaults() {
+    fn the_switch_of_an_earlier_release_is_read_only_with_its_newer_value() {
         let text = STORED.replacen('\n', "\ndefaults = \"0.4\"\n", 1);
         for written in [text.clone(), text.replace("\"0.4\"", "0.4")] {
             let config = NodeConfig::parse(&written).unwrap();
@@ -396,12 +378,12 @@ http_port = 4400
                 let value = config.components[&role].get(DEFAULTS);
                 assert_eq!(value.map(String::as_str), is_scheduler.then_some("0.4"));
             }
-            assert_eq!(config.text(), format!("{HEAD}{text}"));
         }
-        let error = NodeConfig::parse(&text.replace("0.4", "0.9"))
+        let error = NodeConfig::parse(&text.replace("0.4", "0.3"))
             .err()
             .unwrap();
         assert!(error.starts_with(":2: defaults: invalid value"), "{error}");
+        assert!(error.contains("remove this setting"), "{error}");
     }
 
     #[test]

@@ -152,7 +152,6 @@ impl SetupFlags {
         if let Some(service) = components.get_mut(&Role::Service) {
             // Persistent volumes need a role.
             service.insert("mesos_role".into(), "services".into());
-            service.insert("keep_volumes".into(), "7days".into());
         }
         for (_, scheduler) in components.range_mut(Role::Service..) {
             // With an explicit default user, a principal can omit the user without needing

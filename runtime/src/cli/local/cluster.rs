@@ -3,7 +3,6 @@
 use super::ports::Ports;
 use super::{Flags, directory};
 use crate::cli::host::config::Role;
-use crate::cli::host::flags_of_new_cluster;
 use crate::cli::supervisor::{Component, READY_PAUSE, Supervisor, WATCH_PAUSE};
 use std::path::Path;
 use tepui_process::cli::{Failure, report};
@@ -42,10 +41,6 @@ impl Cluster<'_> {
         };
         let members = list(true);
         let masters = list(false);
-        let as_init = |role: Role, keys: &[&str]| match directory::has_sharing_settings(directory) {
-            true => flags_of_new_cluster(role, keys),
-            false => Vec::new(),
-        };
         for (n, port) in ports.masters.iter().enumerate() {
             let mut arguments = vec![
                 String::from("master"),
@@ -60,11 +55,11 @@ impl Cluster<'_> {
                 let state = directory.join("state");
                 arguments.push(format!("--state_dir={}", state.display()));
             }
-            arguments.extend(as_init(Role::Master, &["offer_timeout", "hold_timeout"]));
-            match flags.agent_order {
-                Some(order) => arguments.push(format!("--agent_order={order}")),
-                None => arguments.extend(as_init(Role::Master, &["agent_order"])),
-            }
+            arguments.extend(
+                flags
+                    .agent_order
+                    .map(|order| format!("--agent_order={order}")),
+            );
             if let Some(directory) = &flags.webui_dir {
                 arguments.push(format!("--webui_dir={}", directory.display()));
             }
@@ -85,11 +80,14 @@ impl Cluster<'_> {
             let command = api.kind.command;
             let mut arguments = vec![String::from(command), format!("--master={masters}")];
             if directory::has_defaults_0_4(directory) {
-                arguments.extend(flags_of_new_cluster(Role::Service, &["defaults"]));
+                arguments.push(String::from("--defaults=0.4"));
             }
-            if api.kind == CRON {
-                arguments.extend(as_init(Role::Cron, &["mesos_role"]));
-            } else if std::env::var_os("TEPUI_MESOS_ROLE").is_none() {
+            // A flag would override these variables.
+            let names = ["TEPUI_MESOS_ROLE", "CHRONOS_MESOS_ROLE"];
+            let has_role = |name: &&str| std::env::var_os(name).is_some();
+            if api.kind == CRON && !names.iter().any(has_role) {
+                arguments.push(String::from("--mesos_role=batch"));
+            } else if api.kind != CRON && !has_role(&names[0]) {
                 // Persistent volumes need a role.
                 arguments.push(String::from("--mesos_role=services"));
             }

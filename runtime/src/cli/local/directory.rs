@@ -14,11 +14,7 @@ const MASTER: &str = "master-";
 /// directories.
 const OTHER_NAMES: [&str; 5] = ["agent-", "lock", "logs", "lost+found", "state"];
 
-/// An empty file in each master's directory that marks a cluster with the settings for sharing.
-/// Release 0.2.0 did not write it, so the clusters of that release keep their behaviour.
-const SHARING: &str = "sharing";
-
-/// Like [`SHARING`], for a cluster with the defaults of 0.4.0.
+/// An empty file in each master's directory of a cluster that release 0.4.0 has created.
 const DEFAULTS_0_4: &str = "defaults-0.4";
 
 /// Creates a directory for each master, and lets tasks reach their files.
@@ -46,29 +42,15 @@ pub(super) fn prepare(directory: &Path, masters: u16) -> Result<(), Failure> {
     for number in 1..=masters {
         let own = directory.join(format!("{MASTER}{number}"));
         fs::create_dir_all(&own).map_err(failed)?;
-        if found == 0 {
-            for mark in [SHARING, DEFAULTS_0_4] {
-                fs::write(own.join(mark), "").map_err(failed)?;
-            }
-        }
     }
     let_tasks_pass(directory).map_err(failed)
 }
 
-/// Whether the cluster gets the settings for sharing that `tepui init` gives a new cluster.
-pub(super) fn has_sharing_settings(directory: &Path) -> bool {
-    has_mark(directory, SHARING)
-}
-
-/// Whether the cluster was created with the defaults of 0.4.0.
+/// Whether release 0.4.0 has created the cluster, whose stored jobs then follow Docker.
 pub(super) fn has_defaults_0_4(directory: &Path) -> bool {
-    has_mark(directory, DEFAULTS_0_4)
-}
-
-fn has_mark(directory: &Path, mark: &str) -> bool {
     let masters = (1..=u16::MAX).map(|number| directory.join(format!("{MASTER}{number}")));
     let mut masters = masters.take_while(|own| own.is_dir());
-    masters.any(|own| own.join(mark).exists())
+    masters.any(|own| own.join(DEFAULTS_0_4).exists())
 }
 
 /// Lets tasks that do not run as root traverse the directory, to reach their sandboxes and volumes.
@@ -105,19 +87,4 @@ pub(super) fn note_resources(directory: &Path, name: &str, resources: &str) -> R
     let path = directory.join(format!("{name}.resources"));
     let failed = |error| Failure::run(format!("cannot write {}: {error}", path.display()));
     fs::write(&path, resources).map_err(failed)
-}
-
-#[test]
-fn a_file_of_the_user_is_neither_changed_nor_taken_for_a_mark() {
-    let new = tempfile::tempdir().unwrap();
-    let old = tempfile::tempdir().unwrap();
-    fs::create_dir(old.path().join("master-1")).unwrap();
-    for (directory, is_new) in [(new.path(), true), (old.path(), false)] {
-        let notes = directory.join("sharing");
-        fs::write(&notes, "notes").unwrap();
-        assert!(prepare(directory, 1).is_ok());
-        assert_eq!(fs::read_to_string(notes).unwrap(), "notes");
-        assert_eq!(has_sharing_settings(directory), is_new);
-        assert_eq!(has_defaults_0_4(directory), is_new);
-    }
 }

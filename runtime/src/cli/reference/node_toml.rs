@@ -35,8 +35,7 @@ apps and [cron](#cron) for jobs. To apply a change, run
 `tepui join && systemctl restart tepui.target && tepui join`. The first `tepui join` validates the
 file, because a typo would stop all components. Tasks keep running.
 Without the package, run `tepui start` again. A list of values can be written as a TOML
-array. The defaults below are those of the flags; `tepui init` and `tepui start` set some of them
-differently.
+array.
 
 ## ip
 
@@ -44,16 +43,6 @@ The address at which other hosts reach this one. It is required, and stands abov
 
 ```toml
 ip = "10.0.0.1"
-```
-
-## defaults
-
-The release whose defaults the schedulers of this host use: 0.3 or 0.4. It stands above all tables,
-and sets `service.defaults` and `cron.defaults`. `tepui init` writes the newest one. For an existing
-cluster, see [new defaults](../cluster/upgrades.md#get-the-defaults-of-a-new-cluster).
-
-```toml
-defaults = "0.4"
 ```
 "#;
 

@@ -3,10 +3,7 @@
 use crate::apps::{Drawn, Kind, pick};
 use crate::cluster::Cluster;
 use serde_json::{Value, json};
-use std::sync::Arc;
 use tepui_core::rng::Rng;
-use tepui_export::{Apps, Scheduler};
-use tepui_workload::Defaults;
 
 fn step(rng: &mut Rng, id: &str) -> Value {
     let cpus = pick(rng, &[0.25, 0.5, 1.5]);
@@ -27,12 +24,6 @@ pub fn draw_group(rng: &mut Rng) -> Value {
 impl Cluster {
     /// Lets each app whose kind allows that await a step of its group.
     pub fn add_steps(&mut self, rng: &mut Rng) {
-        // The defaults of 0.3.0 ignore `step` and `dependsOn`.
-        let framework = &mut self.empty.frameworks[0];
-        let apps = framework.apps().expect("it is the scheduler of apps");
-        let mut apps = Apps::new(apps.config.clone(), apps.entries());
-        apps.config.defaults = Defaults::V0_4;
-        framework.scheduler = Some(Scheduler::Apps(Arc::new(apps)));
         self.has_steps = true;
         self.features.push("steps and dependencies");
         for app in &mut self.apps {

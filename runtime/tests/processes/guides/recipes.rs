@@ -47,9 +47,6 @@ fn settings(work_dir: &Path) -> Vec<String> {
     let text = fs::read_to_string(work_dir.join("node.toml")).unwrap();
     let mut found = Vec::new();
     for (part, table) in text.parse::<Table>().unwrap() {
-        if let ("defaults", Some(value)) = (part.as_str(), table.as_str()) {
-            found.extend(["cron", "service"].map(|part| format!("{part}.defaults={value}")));
-        }
         for (flag, value) in table.as_table().into_iter().flatten() {
             if !["port", "http_port", "mesos_user"].contains(&flag.as_str()) {
                 let value = value.as_str().map_or_else(|| value.to_string(), Into::into);
@@ -74,9 +71,7 @@ fn init(work_dir: &Path) -> Vec<String> {
     let output = init.output().unwrap();
     assert!(output.status.success(), "{output:?}");
     let settings = settings(work_dir);
-    for needed in ["service.keep_volumes=7days", "service.mesos_role=services"] {
-        assert!(settings.iter().any(|one| one == needed), "{settings:?}");
-    }
+    assert!(!settings.is_empty());
     settings
 }
 
@@ -95,39 +90,10 @@ fn each_recipe_runs_init_or_has_a_test_of_its_own() {
 }
 
 #[test]
-fn compose_and_the_example_for_the_image_keep_volumes_as_init_does() {
+fn compose_and_the_example_for_the_image_have_the_settings_of_init() {
     let directory = Directory::new();
     let settings = init(&directory.path().join("node"));
-    for (file, start) in [
-        ("image/compose.yaml", "    command: service "),
-        (
-            "../docs/cluster/install.md",
-            "docker run --network=host IMAGE service ",
-        ),
-    ] {
-        let text = read(file);
-        let line = text.lines().find(|line| line.starts_with(start)).unwrap();
-        for setting in settings
-            .iter()
-            .filter_map(|one| one.strip_prefix("service."))
-        {
-            let flag = format!("--{setting}");
-            assert!(line.split(' ').any(|word| word == flag), "{file}: {flag}");
-        }
-    }
-}
-
-#[test]
-fn compose_and_the_example_for_the_image_share_capacity_as_init_does() {
-    let directory = Directory::new();
-    let settings = init(&directory.path().join("node"));
-    for key in [
-        "master.offer_timeout=",
-        "master.hold_timeout=",
-        "master.agent_order=",
-        "cron.mesos_role=",
-    ] {
-        let setting = settings.iter().find(|one| one.starts_with(key)).unwrap();
+    for setting in &settings {
         let (part, flag) = setting.split_once('.').unwrap();
         for file in ["image/compose.yaml", "../docs/cluster/install.md"] {
             let is_meant = |line: &str| {

@@ -83,7 +83,6 @@ pub(crate) fn of_apps(apps: &Apps) -> Vec<String> {
         format!("--framework_name={}", apps.name),
         format!("--mesos_role={}", apps.role),
     ];
-    flags.extend(apps.defaults.iter().map(|own| format!("--defaults={own}")));
     for (name, value) in given.as_object().into_iter().flatten() {
         if let (Some(secs), Some(nanos)) = (value["secs"].as_u64(), value["nanos"].as_u64()) {
             let flag = name.replace("drain", "drain_time");

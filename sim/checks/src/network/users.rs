@@ -51,7 +51,6 @@ impl Default for Settings {
 pub(crate) struct NetworkUsers {
     every: Duration,
     domains: u32,
-    defaults: tepui_workload::Defaults,
     rng: Rng,
     /// Empty without the cluster network.
     hosts: Vec<Host>,
@@ -193,7 +192,6 @@ impl Users for NetworkUsers {
             certificates: Certificates::new(rng.fork("ca")),
             checks: Checks::default(),
             ready_at: BTreeMap::new(),
-            defaults: crate::draw_defaults(&rng),
             rng,
         }
     }
@@ -205,7 +203,6 @@ impl Users for NetworkUsers {
             min_uptime: Duration::ZERO,
             launch_timeout: Duration::from_secs(30),
             service_ports: 10_000..=10_099,
-            defaults: self.defaults,
             ..Config::default()
         }
     }

@@ -209,7 +209,7 @@ impl Deployers {
             && let Some(view) = cx.leader().and_then(|leader| leader.app(task.app_id()))
             && view.deployment.is_none()
             && let Some(leader) = cx.leader()
-            && grace != leader.config().kill_grace(&view.definition.app)
+            && grace != view.definition.app.grace_period()
         {
             let found = format!("{task_id} is killed with the grace period {grace:?}");
             cx.violate("services.tasks-are-drained", found);

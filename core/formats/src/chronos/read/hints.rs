@@ -2,7 +2,7 @@
 //! work.
 
 use super::job::gpus;
-use super::{Defaults, Fields, options, secrets};
+use super::{Fields, secrets};
 use crate::{Hints, short};
 use alloc::format;
 use alloc::string::String;
@@ -13,15 +13,13 @@ use tepui_workload::Network;
 
 /// Adds warnings to `hints` about parts of `job` that will not behave as written. `posted` is the
 /// JSON from which `job` was parsed.
-pub fn add_hints(posted: &Value, job: &Job, defaults: &Defaults, hints: &mut Hints) {
+pub fn add_hints(posted: &Value, job: &Job, hints: &mut Hints) {
     let name = &job.name;
     let long = short::expand(short::Kind::Job, posted);
     for warning in long.warnings() {
         hints.add(&format!("{name}: {warning}."));
     }
     let posted = &long.definition;
-    // The job was read, so its options have no error.
-    let _ = options::read(posted, defaults.release, hints);
     if matches!(job.trigger, Trigger::Parents(_)) && is_given(&posted["schedule"]) {
         hints.add(&format!(
             "{name}: schedule is ignored, because the job has parents."

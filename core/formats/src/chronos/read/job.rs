@@ -4,7 +4,7 @@ use super::fields::{Fields, text_of};
 use super::{container, options, secrets};
 use crate::chronos::Error;
 use crate::chronos::write::{AFTER, CATCH_UP, ON_LOST, ON_PREEMPTED, iso};
-use crate::{Hints, short};
+use crate::short;
 use alloc::borrow::ToOwned;
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -18,7 +18,7 @@ use tepui_core::time::Wall;
 use tepui_jobs::{Counters, DefaultSize, Job, JobName, Post, Schedule, Trigger};
 use tepui_jobs::{parse_duration, parse_time};
 use tepui_services::PathId;
-use tepui_workload::{Constraint, ContainerKind, Fetch};
+use tepui_workload::{Constraint, ContainerKind, Conventions, Fetch};
 
 /// The values of fields that a job leaves out, or sets to zero.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -31,8 +31,6 @@ pub struct Defaults {
     pub disk: f64,
     /// How long after its scheduled time a run may still start.
     pub epsilon: Duration,
-    /// The release whose defaults the cluster has, which decides the keys that take effect.
-    pub release: tepui_workload::Defaults,
 }
 
 impl Default for Defaults {
@@ -42,7 +40,6 @@ impl Default for Defaults {
             mem: 128.0,
             disk: 256.0,
             epsilon: Duration::from_secs(60),
-            release: tepui_workload::Defaults::NEWEST,
         }
     }
 }
@@ -75,9 +72,7 @@ impl Defaults {
 /// The first invalid field.
 pub fn post(value: &Value, defaults: &Defaults, now: Wall) -> Result<Post, Error> {
     let mut long = short::expand(short::Kind::Job, value);
-    if defaults.release.has_0_4() {
-        options::move_command(&mut long.definition);
-    }
+    options::move_command(&mut long.definition);
     let fields = Fields::of(&long.definition, "a job").map_err(Error::Unnamed)?;
     let name = fields.required_text("name").map_err(Error::Unnamed)?;
     let name = JobName::new(&name).map_err(|error| Error::Unnamed(error.to_string()))?;
@@ -95,7 +90,7 @@ pub fn post(value: &Value, defaults: &Defaults, now: Wall) -> Result<Post, Error
     // Invalid secret references are not an error. `add_hints` reports them.
     let with_secrets = secrets::add(fields, &plain).ok().flatten();
     let mut job = with_secrets.unwrap_or(plain);
-    let read = options::read(&long.definition, defaults.release, &mut Hints::default());
+    let read = options::read(&long.definition);
     options::add(&mut job, read.map_err(in_job)?);
     Ok(Post {
         job: Arc::new(job),
@@ -148,7 +143,15 @@ fn job(name: JobName, fields: Fields, defaults: &Defaults, now: Wall) -> Result<
         gpus: 0,
         revocable: fields.flag("revocable", false)?,
         on_preempted: fields.choice("onPreempted", &ON_PREEMPTED)?,
+        conventions: conventions(fields)?,
     })
+}
+
+fn conventions(fields: Fields) -> Result<Option<Conventions>, String> {
+    if fields.text("conventions")?.is_empty() {
+        return Ok(None);
+    }
+    fields.choice("conventions", &Conventions::NAMES).map(Some)
 }
 
 /// Reads the GPUs of `job`, whose other fields have been read.

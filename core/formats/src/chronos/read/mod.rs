@@ -17,40 +17,16 @@ use alloc::sync::Arc;
 use fields::Fields;
 use serde_json::Value;
 use tepui_core::time::Wall;
-use tepui_jobs::{Job, Post};
+use tepui_jobs::Job;
 
 /// Reads a job, with the defaults of `tepui cron`. A job without a trigger runs once, at `now`.
 ///
 /// # Errors
 /// The first invalid field.
 pub fn definition(json: &Value, now: Wall) -> Result<(Job, Hints), Error> {
-    of_any_cluster(json, Defaults::default(), now)
-}
-
-/// As [`definition`], with these default resources. A job that is valid only where the keys of
-/// 0.4.0 are ignored was written for such a cluster, and is read as it is there.
-pub(crate) fn of_any_cluster(
-    json: &Value,
-    mut defaults: Defaults,
-    now: Wall,
-) -> Result<(Job, Hints), Error> {
-    let is_valid =
-        |read: &Result<Post, Error>| read.as_ref().is_ok_and(|post| post.job.validate().is_ok());
-    let mut read = post(json, &defaults, now);
-    if !is_valid(&read) {
-        let release = tepui_workload::Defaults::V0_3;
-        let older = Defaults {
-            release,
-            ..defaults
-        };
-        let other = post(json, &older, now);
-        if is_valid(&other) {
-            (read, defaults) = (other, older);
-        }
-    }
-    let job = Arc::unwrap_or_clone(read?.job);
+    let job = Arc::unwrap_or_clone(post(json, &Defaults::default(), now)?.job);
     let mut hints = Hints::default();
-    add_hints(json, &job, &defaults, &mut hints);
+    add_hints(json, &job, &mut hints);
     Ok((job, hints))
 }
 

@@ -1,18 +1,14 @@
 //! Reads the options of a job's container.
 
 use crate::marathon::read::Problems;
-use crate::{Hints, options, short};
+use crate::{options, short};
 use alloc::string::String;
 use serde_json::{Map, Value};
 use tepui_jobs::Job;
-use tepui_workload::{Container, ContainerKind, ContainerOptions, Defaults};
+use tepui_workload::{Container, ContainerKind, ContainerOptions};
 
-/// Reads the options of the job `posted`, which is in its long form. `hints` gets the ignored ones.
-pub(super) fn read(
-    posted: &Value,
-    defaults: Defaults,
-    hints: &mut Hints,
-) -> Result<ContainerOptions, String> {
+/// Reads the options of the job `posted`, which is in its long form.
+pub(super) fn read(posted: &Value) -> Result<ContainerOptions, String> {
     let mut given = Map::new();
     for key in options::KEYS {
         let value = match key {
@@ -25,10 +21,9 @@ pub(super) fn read(
         given.insert(key.into(), value.clone());
     }
     let given = Value::Object(given);
-    let problems = Problems::with(defaults);
+    let problems = Problems::default();
     let mut read = ContainerOptions::default();
     options::apply(&problems.root(&given), &mut read);
-    problems.move_hints(hints);
     match problems.into_described().first() {
         Some(problem) => Err(short::describe(problem)),
         None => Ok(read),

@@ -24,7 +24,7 @@ pub struct ReadContext<'a> {
 
 /// Overwrites each field of `app` for which the JSON object `json` has a value.
 pub fn apply(json: &Field<'_>, app: &mut App, context: ReadContext<'_>) {
-    let long = crate::short::expand_onto(json.value(), app, json.defaults());
+    let long = crate::short::expand_onto(json.value(), app);
     // An invalid amount is reported below, with the code that Marathon's clients expect.
     for problem in &long.invalid {
         json.at(&problem.path[1..]).invalid(&problem.message);
@@ -76,6 +76,7 @@ fn apply_long_form(json: &Field<'_>, app: &mut App, context: ReadContext<'_>) {
     super::backup::apply(json, app);
     super::naming::apply(json, app);
     super::lifecycle::apply(json, app);
+    app.conventions = crate::options::conventions(json).or(app.conventions);
     network::complete_cluster_ports(json, app);
     if (app.is_resident() && !was_resident) || (app.naming.has_identity && !had_identity) {
         app.upgrade = default_upgrade(app);

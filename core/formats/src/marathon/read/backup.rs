@@ -16,33 +16,16 @@ pub const NAMED_PERIODS: [(&str, u64); 3] =
 pub const PERIOD_UNITS: [(&str, u64); 4] = [("d", 86_400), ("h", 3600), ("m", 60), ("s", 1)];
 
 const KEYS: [&str; 5] = ["every", "at", "keep", "command", "timeoutSeconds"];
-/// On their own, these do not make `backup` a setting, because release 0.3.0 ignored it then.
 const CALENDAR_KEYS: [&str; 3] = ["keepDaily", "keepWeekly", "keepMonthly"];
-/// The same holds for these.
 const RESTORE_KEYS: [&str; 2] = ["restoreCommand", "test"];
 
 /// Overwrites the setting of `app` if it is given. Call this after its labels were read.
 pub fn apply(json: &Field<'_>, app: &mut App) {
     let label = app.labels.remove(BACKUP_LABEL);
     let given = json.at("backup");
-    let is_setting = match given.value() {
-        // Releases before 0.3.0 ignored this key, so it may name a place for another program.
-        Value::String(text) if text.contains('/') => json.defaults().has_0_4(),
-        Value::String(_) | Value::Bool(false) => true,
-        Value::Object(all) => all.is_empty() || KEYS.iter().any(|key| all.contains_key(*key)),
-        _ => false,
-    };
-    if is_setting {
-        app.backup = policy(&given);
-        return;
-    }
-    // Only give a hint: unknown keys are accepted, so this key may be meant for another program.
     if !given.is_missing() {
-        let text = "backup is ignored, and NO backups are made: write `backup: daily`, or an \
-                    object with `every`";
-        json.hint(&app.id, text);
-    }
-    if let Some(text) = label {
+        app.backup = policy(&given);
+    } else if let Some(text) = label {
         app.backup = from_label(json, "backup", &text, policy).flatten();
     }
 }
@@ -58,6 +41,10 @@ pub fn policy_with(json: &Field<'_>, others: &[&str]) -> Option<BackupPolicy> {
     }
     if json.value().is_string() {
         return period(json).map(BackupPolicy::every);
+    }
+    if !json.value().is_object() {
+        json.invalid("must be a period such as daily, an object with `every`, or none");
+        return None;
     }
     refuse_unknown(
         json,
@@ -133,22 +120,5 @@ fn time_of_day(json: &Field<'_>) -> Option<Duration> {
             json.invalid("must be a time of day in UTC, such as \"03:30\"");
             None
         }
-    }
-}
-
-#[test]
-fn only_an_older_cluster_ignores_a_place_for_backups() {
-    use tepui_workload::Defaults;
-    for (defaults, value, is_accepted) in [
-        (Defaults::V0_3, "s3://bucket/db", true),
-        (Defaults::V0_3, "dayly", false),
-        (Defaults::V0_4, "s3://bucket/db", false),
-    ] {
-        let problems = super::Problems::with(defaults);
-        let mut app = App::new(tepui_services::PathId::root());
-        let keys = serde_json::json!({ "backup": value });
-        apply(&problems.root(&keys), &mut app);
-        assert_eq!(app.backup, None);
-        assert_eq!(problems.or(()).is_ok(), is_accepted, "{value}");
     }
 }

@@ -11,13 +11,12 @@ use alloc::sync::Arc;
 use alloc::vec;
 use serde_json::Value;
 use tepui_services::{App, AppChange, Change, GroupUpdate, Mode, PathId, Version};
-use tepui_workload::Defaults;
 
 /// Reads an app, a pod or a group as the change that creates or replaces it.
 ///
 /// # Errors
 /// Each invalid field.
-pub fn definition(json: &Value, defaults: Defaults) -> Result<(Change, Hints), Error> {
+pub fn definition(json: &Value) -> Result<(Change, Hints), Error> {
     let mut hints = Hints::default();
     let mode = Mode::Put;
     if ["apps", "groups", "pods"]
@@ -26,7 +25,6 @@ pub fn definition(json: &Value, defaults: Defaults) -> Result<(Change, Hints), E
         || volumes::has_only_volumes(json)
     {
         let context = GroupContext {
-            defaults,
             is_complete: true,
             existing: None,
         };
@@ -34,12 +32,12 @@ pub fn definition(json: &Value, defaults: Defaults) -> Result<(Change, Hints), E
         return Ok((change, hints));
     }
     let app = if json.get("containers").is_some() {
-        new_pod(json, None, defaults, &mut hints)?
+        new_pod(json, None, &mut hints)?
     } else if json["tepui"]["pod"] == true {
         // `GET /v2/apps?embed=tepui` lists a pod as an app, with its real definition inside.
-        new_pod(&json["tepui"]["spec"], None, defaults, &mut hints)?
+        new_pod(&json["tepui"]["spec"], None, &mut hints)?
     } else {
-        new_app(json, defaults, &mut hints)?
+        new_app(json, &mut hints)?
     };
     let apps = vec![app];
     Ok((Change::Apps { apps, mode }, hints))
@@ -49,12 +47,8 @@ pub fn definition(json: &Value, defaults: Defaults) -> Result<(Change, Hints), E
 ///
 /// # Errors
 /// If any field is invalid. The error lists all such fields.
-pub fn new_app(
-    body: &Value,
-    defaults: Defaults,
-    hints: &mut Hints,
-) -> Result<(PathId, AppChange), Error> {
-    let problems = Problems::with(defaults);
+pub fn new_app(body: &Value, hints: &mut Hints) -> Result<(PathId, AppChange), Error> {
+    let problems = Problems::default();
     let json = problems.root(body).required();
     let mut app = App::new(PathId::root());
     if json.object().is_some() {
@@ -72,10 +66,9 @@ pub fn new_app(
 pub fn new_pod(
     body: &Value,
     path: Option<PathId>,
-    defaults: Defaults,
     hints: &mut Hints,
 ) -> Result<(PathId, AppChange), Error> {
-    let problems = Problems::with(defaults);
+    let problems = Problems::default();
     let json = problems.root(body).required();
     json.object();
     let is_named = path.is_none() || !json.at("id").is_missing();
@@ -99,7 +92,7 @@ pub fn group_change(
     context: GroupContext<'_>,
     hints: &mut Hints,
 ) -> Result<Change, Error> {
-    let problems = Problems::with(context.defaults);
+    let problems = Problems::default();
     let json = problems.root(body).required();
     json.object();
     // Use the id in the body for a `POST`, whose URL names the parent group. Also use it for `PUT

@@ -58,13 +58,7 @@ pub fn health(json: &Field<'_>) -> Option<HealthCheck> {
         return Some(check);
     }
     let is_of_image = check.command.as_deref() == Some(IMAGE_CHECK);
-    let has_only_arguments = check.command.is_none() && !command.at("argv").is_missing();
-    if (is_of_image || has_only_arguments) && !json.defaults().has_0_4() {
-        // Release 0.3.0 ignored the short forms that stand for these.
-        json.hint_at_defaults();
-        return None;
-    }
-    let arguments = command.added_in_0_4("argv").strings();
+    let arguments = command.at("argv").strings();
     // Responses have both forms. If they differ, the client has edited the one that it knows.
     let is_same = |line: &String| *line == shell_line(&arguments);
     if is_of_image {
@@ -115,7 +109,7 @@ pub fn by_agent(json: &Field<'_>, has_verdict: bool, port: PortReader<'_>) -> Op
         (None, None, Some(run)) => {
             check.protocol = HealthProtocol::Command;
             (check.command, check.arguments) = exec(run);
-            if has_verdict && json.defaults().has_0_4() {
+            if has_verdict {
                 check.is_of_image = check.command.take_if(|line| line == IMAGE_CHECK).is_some();
             }
         }

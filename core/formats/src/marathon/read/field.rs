@@ -15,41 +15,21 @@ use core::time::Duration;
 use serde_json::Value;
 use tepui_core::resources::Scalar;
 use tepui_services::{PathId, Problem, Ratio};
-use tepui_workload::{Container, Defaults};
+use tepui_workload::Container;
 
 /// The longest accepted duration, about 30 years.
 const SECONDS_MAX: f64 = 1e9;
 
 /// Collects the errors and hints that are found while one JSON document is read.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Problems {
     wrong_types: RefCell<Vec<WrongType>>,
     invalid: RefCell<Vec<Problem>>,
     hints: RefCell<Hints>,
     is_lenient: bool,
-    defaults: Defaults,
-}
-
-impl Default for Problems {
-    /// A reader that accepts all keys of this release.
-    fn default() -> Problems {
-        Problems::with(Defaults::NEWEST)
-    }
 }
 
 impl Problems {
-    /// Creates a reader for a cluster with these defaults, which decide the keys that take effect.
-    #[must_use]
-    pub fn with(defaults: Defaults) -> Problems {
-        Problems {
-            wrong_types: RefCell::default(),
-            invalid: RefCell::default(),
-            hints: RefCell::default(),
-            is_lenient: false,
-            defaults,
-        }
-    }
-
     /// Creates a lenient reader, which converts between strings and numbers, rounds fractions up,
     /// and treats empty or missing values as defaults.
     pub(super) fn lenient() -> Problems {
@@ -165,30 +145,6 @@ impl<'a> Field<'a> {
             path: format!("{}/{key}", self.path),
             problems: self.problems,
         }
-    }
-
-    /// Like [`Self::at`], for a key that release 0.3.0 ignored. A working definition may use such a
-    /// key for something else, so it is missing unless the cluster has the defaults of 0.4.0.
-    pub fn added_in_0_4(&self, key: &str) -> Field<'a> {
-        let mut field = self.at(key);
-        if self.problems.defaults.has_0_4() || field.is_missing() {
-            return field;
-        }
-        field.hint_at_defaults();
-        field.value = &Value::Null;
-        field
-    }
-
-    /// Records that this field is ignored, because the cluster lacks the defaults of 0.4.0.
-    pub(super) fn hint_at_defaults(&self) {
-        let name = crate::short::key_name(&self.path);
-        let hint = format!("{name} is ignored: {}.", Defaults::HOW_TO_ENABLE);
-        self.problems.hints.borrow_mut().add(&hint);
-    }
-
-    /// The defaults of the cluster for which the document is read.
-    pub fn defaults(&self) -> Defaults {
-        self.problems.defaults
     }
 
     /// Whether the field is absent from the JSON, or is `null`.

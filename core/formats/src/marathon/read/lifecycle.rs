@@ -11,9 +11,7 @@ pub const LIFECYCLE_LABEL: &str = "TEPUI_LIFECYCLE";
 /// Overwrites each of the settings of `app` that is given. Call this after its labels were read.
 pub fn apply(json: &Field<'_>, app: &mut App) {
     let was_step = app.is_step();
-    if json.defaults().has_0_4()
-        && let Some(text) = app.labels.remove(LIFECYCLE_LABEL)
-    {
+    if let Some(text) = app.labels.remove(LIFECYCLE_LABEL) {
         app.lifecycle = Lifecycle::default();
         from_label(json, "step, restartPolicy and dependsOn", &text, |given| {
             read(given, app);
@@ -30,16 +28,16 @@ fn read(json: &Field<'_>, app: &mut App) {
         ("always", Restart::Always),
         ("on-failure", Restart::OnFailure),
     ];
-    let policy = json.added_in_0_4("restartPolicy");
+    let policy = json.at("restartPolicy");
     let restart = &mut app.lifecycle.restart;
-    match (json.added_in_0_4("step").flag(), policy.choice(&policies)) {
+    match (json.at("step").flag(), policy.choice(&policies)) {
         (Some(true), Some(_)) => policy.invalid("cannot be used in a step, which never restarts"),
         (Some(true), None) => *restart = Restart::Step,
         (_, Some(chosen)) => *restart = chosen,
         (Some(false), None) if *restart == Restart::Step => *restart = Restart::Always,
         (_, None) => {}
     }
-    let given = json.added_in_0_4("dependsOn");
+    let given = json.at("dependsOn");
     if !given.is_missing() {
         app.lifecycle.depends_on = awaited(&given, &app.id);
     }

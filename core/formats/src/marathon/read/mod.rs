@@ -96,7 +96,7 @@ fn from_label<T>(
             return None;
         }
     };
-    let problems = Problems::with(json.defaults());
+    let problems = Problems::default();
     let result = read(&problems.root(&value));
     for problem in problems.into_list() {
         labels.invalid(format!(

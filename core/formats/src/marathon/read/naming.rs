@@ -18,11 +18,7 @@ pub const SEGMENTS_LABEL: &str = "TEPUI_SEGMENTS";
 /// read.
 pub fn apply(json: &Field<'_>, app: &mut App) {
     let mut setting = |key: &str, label: &str, read: fn(&Field<'_>, &mut Naming)| {
-        let given = json.added_in_0_4(key);
-        // With the defaults of 0.3, these are ordinary labels.
-        if !json.defaults().has_0_4() {
-            return;
-        }
+        let given = json.at(key);
         let label = app.labels.remove(label);
         if !given.is_missing() {
             read(&given, &mut app.naming);

@@ -8,9 +8,7 @@ use tepui_workload::{Container, ContainerKind, ContainerOptions};
 /// Overwrites each option of `app` that is given. `options` are its current ones, which a new
 /// `container` does not replace. Call this after the labels were read.
 pub fn apply(json: &Field<'_>, app: &mut App, mut options: ContainerOptions) {
-    if json.defaults().has_0_4()
-        && let Some(text) = app.labels.remove(options::LABEL)
-    {
+    if let Some(text) = app.labels.remove(options::LABEL) {
         options = ContainerOptions::default();
         from_label(json, "the container's options", &text, |given| {
             options::apply(given, &mut options);
@@ -37,8 +35,7 @@ fn hint_at_program_in_args(json: &Field<'_>, app: &App) {
         && container.options.entrypoint.is_none()
         && (container.kind == ContainerKind::Mesos || app.network.is_cluster());
     let names_program = app.args.first().is_some_and(|word| !word.starts_with('-'));
-    if json.defaults().has_0_4() && !json.at("args").is_missing() && follows_mesos && names_program
-    {
+    if !json.at("args").is_missing() && follows_mesos && names_program {
         let text = "if its image has no ENTRYPOINT, args follow the first word of the image's CMD. \
                     To replace CMD as Docker does, use command";
         json.hint(&app.id, text);

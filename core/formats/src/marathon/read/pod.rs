@@ -29,6 +29,7 @@ pub fn read(json: &Field<'_>, id: PathId) -> App {
     routing::apply(json, &mut app);
     super::naming::apply(json, &mut app);
     super::lifecycle::apply(json, &mut app);
+    app.conventions = crate::options::conventions(json);
     app::secrets(&json.at("secrets"), &mut app);
     app.network = network::new_network(&json.at("networks")).unwrap_or_default();
     network::drop_cluster_labels(json, &mut app);
@@ -42,7 +43,7 @@ pub fn read(json: &Field<'_>, id: PathId) -> App {
     let mut pod = Pod::new(list.objects().map(|item| member(&item, &mut app)).collect());
     let list = json.at("volumes");
     pod.volumes = list.objects().map(|item| volume(&item, &mut app)).collect();
-    let enforces = json.added_in_0_4("enforceVolumeSize").flag();
+    let enforces = json.at("enforceVolumeSize").flag();
     if let Some(container) = &mut app.container {
         container.options.enforces_volume_size = enforces.unwrap_or(false);
     }
@@ -91,7 +92,7 @@ fn member(json: &Field<'_>, app: &mut App) -> PodContainer {
             .and_then(|one| one.at("secret").required().string());
     }
     let mut mounts = json.value()["volumes"].as_array().into_iter().flatten();
-    if json.defaults().has_0_4() && mounts.any(|one| one["volume"].is_string()) {
+    if mounts.any(|one| one["volume"].is_string()) {
         json.at("volumes").invalid(NO_NAMED_VOLUMES);
     }
     own.user = json.at("user").string();
@@ -174,11 +175,7 @@ fn endpoint(json: &Field<'_>, network: &Network) -> Port {
 /// Reads a volume of a pod. If it is a persistent volume, also adds it to `app`.
 fn volume(json: &Field<'_>, app: &mut App) -> PodVolume {
     let given = json.value();
-    // Release 0.3.0 ignored the key `volume` beside a name.
-    let may_refuse = json.defaults().has_0_4() || given["name"].is_null();
-    if !matches!(crate::mounts::read(given), Ok(None))
-        || (given["volume"].is_string() && may_refuse)
-    {
+    if !matches!(crate::mounts::read(given), Ok(None)) || given["volume"].is_string() {
         json.invalid(NO_NAMED_VOLUMES);
         return PodVolume {
             name: String::new(),

@@ -6,7 +6,6 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec;
 use alloc::vec::Vec;
-use core::net::IpAddr;
 use serde_json::Value;
 use tepui_services::{App, Listener, PathId, Publication, Routing, Site, TargetPort, Tls};
 
@@ -40,12 +39,7 @@ pub fn apply(json: &Field<'_>, app: &mut App) {
     let mut setting = |key: &str, label: &str, read: fn(&Field<'_>, &mut Routing)| {
         let label = app.labels.remove(label);
         let given = json.at(key);
-        if !json.defaults().has_0_4()
-            && let Some(example) = example_if_foreign(key, &given)
-        {
-            let text = format!("{key} is ignored: write it as in `{key}: {example}`");
-            json.hint(&app.id, &text);
-        } else if !given.is_missing() {
+        if !given.is_missing() {
             return read(&given, &mut app.routing);
         }
         if let Some(text) = label {
@@ -55,45 +49,6 @@ pub fn apply(json: &Field<'_>, app: &mut App) {
     setting("publish", PUBLISH_LABEL, publish);
     setting("allowFrom", ALLOW_FROM_LABEL, allow_from);
     setting("timeouts", TIMEOUTS_LABEL, timeouts);
-}
-
-/// If no part of a value fits its key, returns an example that does.
-///
-/// Releases before 0.3.0 ignored these keys, so a definition may have such a value for another
-/// program. A value that fits in part is more likely a typo, which must be refused.
-fn example_if_foreign(key: &str, given: &Field<'_>) -> Option<&'static str> {
-    if given.is_empty() {
-        return None;
-    }
-    let items = match given.value() {
-        Value::Array(items) => &items[..],
-        other => core::slice::from_ref(other),
-    };
-    let has_any = |value: &Value, keys: &[&str]| keys.iter().any(|key| value.get(key).is_some());
-    let is_mapping = |text: &str| text.chars().all(|c| c.is_ascii_digit() || c == ':');
-    let is_publication = |item: &Value| match item {
-        // An empty value of a template must not take a site offline.
-        Value::Null => true,
-        Value::String(text) => text.is_empty() || !is_mapping(text),
-        _ => has_any(item, &SITE_KEYS) || has_any(item, &TCP_KEYS),
-    };
-    let is_address = |text: &str| text.parse::<IpAddr>().is_ok();
-    let is_subnet = |text: &str| text.split_once('/').is_some_and(|(ip, _)| is_address(ip));
-    let names = || items.iter().filter_map(Value::as_str);
-    match key {
-        "publish" if !items.iter().any(is_publication) => Some("[shop.example.com]"),
-        "timeouts" if !items.iter().any(|item| has_any(item, &TIMEOUT_KEYS)) => {
-            Some("{responseSeconds: 60}")
-        }
-        // An IPv4 address alone is a valid name of a group.
-        "allowFrom"
-            if names().all(|name| is_subnet(name) || is_address(name))
-                && (names().any(is_subnet) || names().next().is_none()) =>
-        {
-            Some("[/blog]")
-        }
-        _ => None,
-    }
 }
 
 /// The items of a list. Any other value counts as a list with one item.

@@ -7,7 +7,6 @@ use alloc::vec;
 use alloc::vec::Vec;
 use serde_json::Value;
 use tepui_services::{App, PathId, Problem, Version};
-use tepui_workload::Defaults;
 
 /// The change that a `PUT` or `PATCH` request makes to one app.
 #[derive(Clone, Debug)]
@@ -24,7 +23,6 @@ pub struct AppPatch {
     id: PathId,
     body: Value,
     is_partial: bool,
-    defaults: Defaults,
 }
 
 /// Reads the update of one app. `path` is the id in the URL, which takes precedence over the
@@ -50,7 +48,6 @@ pub fn app_update(json: &Field<'_>, path: Option<PathId>, is_partial: bool) -> (
         id: id.clone(),
         body: json.value().clone(),
         is_partial,
-        defaults: json.defaults(),
     };
     (id, AppUpdate::Patch(patch))
 }
@@ -66,7 +63,7 @@ impl AppPatch {
             Some(current) if self.is_partial => current.clone(),
             _ => App::new(self.id.clone()),
         };
-        let problems = Problems::with(self.defaults);
+        let problems = Problems::default();
         let json = problems.root(&self.body);
         if app.pod.is_none() {
             let listed = None;

@@ -11,7 +11,7 @@ use tepui_core::model::NAMED_VOLUMES_MAX;
 use tepui_services::{
     App, GroupUpdate, GroupVolume, PathError, PathId, PodVolumeSource, UNSIZED_MIB, VolumeBackup,
 };
-use tepui_workload::{Defaults, VolumeSource};
+use tepui_workload::VolumeSource;
 
 const FORM: &str = "write {size: 10Gi}, or nothing for a volume without a size";
 
@@ -21,8 +21,6 @@ const UNDECLARED_MAX: usize = 10;
 /// What the meaning of a group's definition depends on.
 #[derive(Clone, Copy, Debug)]
 pub struct GroupContext<'a> {
-    /// The cluster's defaults.
-    pub defaults: Defaults,
     /// Whether a group that lists members but no `volumes` has none, as in a file. Otherwise it
     /// keeps its volumes, because clients of Marathon drop that key.
     pub is_complete: bool,
@@ -48,50 +46,23 @@ pub(crate) fn has_only_volumes(definition: &Value) -> bool {
 
 /// Sets the volumes of `group` and its subgroups. All their other fields were read from `json`.
 pub(super) fn apply(json: &Field<'_>, group: &mut GroupUpdate, context: GroupContext<'_>) {
-    let existing = context.existing.into_iter().flatten();
     let mut reader = Reader {
         context,
-        groups_with_volumes: existing.filter_map(PathId::group).collect(),
-        mounted: BTreeSet::new(),
         declared: BTreeSet::new(),
         undeclared: 0,
     };
-    reader.collect_mounts(group);
     reader.read(json, group);
     reader.check(json, group);
 }
 
 struct Reader<'a> {
     context: GroupContext<'a>,
-    groups_with_volumes: BTreeSet<PathId>,
-    /// The last parts of the names that the request's apps mount.
-    mounted: BTreeSet<String>,
-    /// The ids of the volumes in the request, including ignored ones.
+    /// The ids of the volumes in the request.
     declared: BTreeSet<PathId>,
     undeclared: usize,
 }
 
 impl Reader<'_> {
-    fn collect_mounts(&mut self, group: &GroupUpdate) {
-        for mount in group.apps.iter().flatten().flat_map(App::mounts) {
-            self.mounted.insert(last_part(&mount.volume).into());
-        }
-        for inner in group.groups.iter().flatten() {
-            self.collect_mounts(inner);
-        }
-    }
-
-    /// Release 0.3.0 ignored a group's `volumes`, so a working file may use it for something else.
-    fn takes_effect(&self, field: &Field<'_>, group: &PathId) -> bool {
-        if self.context.defaults.has_0_4() || self.groups_with_volumes.contains(group) {
-            return true;
-        }
-        match field.value() {
-            Value::Object(all) => all.keys().any(|name| self.mounted.contains(name)),
-            _ => !self.mounted.is_empty(),
-        }
-    }
-
     fn read(&mut self, json: &Field<'_>, group: &mut GroupUpdate) {
         let field = json.at("volumes");
         for (name, _) in field.value().as_object().into_iter().flatten() {
@@ -103,10 +74,8 @@ impl Reader<'_> {
             if self.context.is_complete && has_members {
                 group.volumes = Some(Vec::new());
             }
-        } else if self.takes_effect(&field, &group.id) {
+        } else {
             group.volumes = Some(volumes(&field, &group.id));
-        } else if !field.is_empty() {
-            field.hint_at_defaults();
         }
         let list = json.at("groups");
         for (item, inner) in list.objects().zip(group.groups.iter_mut().flatten()) {

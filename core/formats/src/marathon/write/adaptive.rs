@@ -11,6 +11,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use serde_json::{Value, json};
 use tepui_services::{App, Autoscale, Naming, Ratio, Restart, Rollout, Routing};
+use tepui_workload::Conventions;
 
 /// Writes the labels, and settings such as `rollout`, `publish` and `aliases`. These settings are
 /// keys if `with_tepui` is set, and additional labels otherwise.
@@ -39,6 +40,10 @@ pub fn labels_and_settings(json: &mut Object<'_>, app: &App, instances: u32, wit
                 .to_mut()
                 .insert(label.into(), json!(keys).to_string());
         }
+    }
+    // This needs no label, because it survives the updates of clients that drop it.
+    if with_tepui || app.pod.is_some() {
+        json.put_some("conventions", app.conventions.map(Conventions::name));
     }
     let has_settings = guards.is_some()
         || app.autoscale.is_some()

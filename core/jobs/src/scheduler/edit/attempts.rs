@@ -77,8 +77,7 @@ impl Edit<'_> {
         };
         run.counted_agent = job.counts_agents().then(|| Agent::clone(&placement.agent));
         self.metrics.launches += 1;
-        let defaults = self.context.config.defaults;
-        let mut spec = spec::of(job, run, &task_id, &placement.agent.hostname, defaults);
+        let mut spec = spec::of(job, run, &task_id, &placement.agent.hostname);
         self.context.config.user.apply(&mut spec);
         self.context.volumes.resolve(&mut spec);
         Some(spec.into_task(task_id, placement))

@@ -5,7 +5,7 @@ use tepui_core::message::directives::Directives;
 use tepui_core::model::{NamedVolume, VolumeDirectory};
 use tepui_core::wire;
 use tepui_queue::{Submission, Wait};
-use tepui_workload::{Constraint, Container, ContainerKind, Defaults, Mount};
+use tepui_workload::{Constraint, Container, ContainerKind, Conventions, Mount, Operator};
 
 const DATA: &str = "/shop/data";
 const AGENTS: [&str; 3] = ["cpus:4;mem:4000;disk:4000"; 3];
@@ -51,7 +51,7 @@ fn publish(bench: &mut Bench, volumes: Vec<NamedVolume>) {
 }
 
 fn submission(job: &Job) -> Submission {
-    Submission::new("a", "ann", job.template(Defaults::NEWEST))
+    Submission::new("a", "ann", job.template())
 }
 
 fn submit(submission: Submission) -> Request {
@@ -189,24 +189,56 @@ fn work_that_cannot_mount_its_volumes_is_refused() {
     assert!(why(&bench, false).contains("has no host yet"));
 }
 
-#[test]
-fn a_release_that_skips_the_mounts_never_runs_the_job() {
-    let mut bench = with_waiting_work(false);
-    let mut stored: Job = wire::decode(&bench.entries["job/a"]).unwrap();
-    stored.container.as_mut().unwrap().mounts.clear();
-    assert_eq!(stored.constraints, [Constraint::needs_named_volumes()]);
-    assert_eq!(stored.validate(), Ok(()));
-    let rewritten = wire::encode(&stored).into();
-    bench.entries.insert("job/a".into(), rewritten);
+/// Replaces the job by `job`, as release 0.4.0 would have stored it.
+fn store_as_earlier_release(bench: &mut Bench, job: &Job) {
+    let mut bytes = wire::encode(job);
+    bytes[..2].copy_from_slice(&wire::OF_0_4.to_le_bytes());
+    bench.entries.insert("job/a".into(), bytes.into());
     bench.jobs = restore(&bench.config, bench.now, &bench.entries);
     bench.subscribe("F");
+}
+
+#[test]
+fn the_guard_of_an_earlier_release_stays_only_if_the_mounts_are_lost() {
+    let mut bench = with_waiting_work(false);
+    let mut stored: Job = wire::decode(&bench.entries["job/a"]).unwrap();
+    assert_eq!(stored.constraints, []);
+    stored.constraints.push(Constraint {
+        field: "named-volumes".into(),
+        operator: Operator::Is,
+        value: Some("need-tepui-0.4".into()),
+    });
+    store_as_earlier_release(&mut bench, &stored);
+    assert_eq!(bench.status("a").job.constraints, []);
+
+    stored.container.as_mut().unwrap().mounts.clear();
+    store_as_earlier_release(&mut bench, &stored);
     assert_eq!(bench.offer_agents(&AGENTS), []);
 }
 
 #[test]
-fn a_submission_is_stored_with_the_same_constraint() {
-    let bench = with_waiting_work(true);
-    let guard = Constraint::needs_named_volumes().value.unwrap();
-    let mut pieces = bench.entries["queue/submission/1"].windows(guard.len());
-    assert!(pieces.any(|piece| piece == guard.as_bytes()));
+fn a_job_of_an_earlier_release_keeps_its_conventions_whatever_later_leaders_are_told() {
+    for (first, later, expected) in [
+        (
+            Conventions::Mesos,
+            Conventions::Docker,
+            Some(Conventions::Mesos),
+        ),
+        (Conventions::Docker, Conventions::Mesos, None),
+    ] {
+        let mut bench = with_waiting_work(false);
+        let mut job: Job = wire::decode(&bench.entries["job/a"]).unwrap();
+        job.container.as_mut().unwrap().image = Some("report".into());
+        bench.config.earlier_conventions = first;
+        store_as_earlier_release(&mut bench, &job);
+        bench.config.earlier_conventions = later;
+        bench.jobs = restore(&bench.config, bench.now, &bench.entries);
+        assert_eq!(bench.status("a").job.conventions, expected);
+
+        bench.post(job.clone());
+        assert_eq!(bench.status("a").job.conventions, expected);
+        job.conventions = Some(Conventions::Docker);
+        bench.post(job);
+        assert_eq!(bench.status("a").job.conventions, None);
+    }
 }

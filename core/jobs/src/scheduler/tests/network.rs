@@ -29,13 +29,7 @@ fn launched(job: &Job) -> TaskSpec {
     bench.post(manual("a"));
     bench.run_now("a");
     let run = &bench.status("a").runs()[0];
-    spec::of(
-        job,
-        run,
-        &id(0, 0, "a"),
-        "host",
-        tepui_workload::Defaults::V0_3,
-    )
+    spec::of(job, run, &id(0, 0, "a"), "host")
 }
 
 #[test]

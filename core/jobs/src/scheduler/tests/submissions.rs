@@ -2,10 +2,9 @@
 
 use super::*;
 use tepui_queue::{MemberState, Submission};
-use tepui_workload::Defaults;
 
 pub(super) fn submit(bench: &mut Bench, job: &Job) {
-    let submission = Submission::new(job.name.as_str(), "ann", job.template(Defaults::NEWEST));
+    let submission = Submission::new(job.name.as_str(), "ann", job.template());
     let request = tepui_queue::Request::Submit(Arc::new(submission));
     bench.request(Request::Queue(request)).unwrap();
 }

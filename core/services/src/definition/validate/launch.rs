@@ -6,7 +6,7 @@ use crate::definition::{App, LABEL_BYTES_MAX};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use tepui_workload::{ARGUMENT_BYTES_MAX, Defaults};
+use tepui_workload::ARGUMENT_BYTES_MAX;
 
 /// The limit for all arguments and variables together: a quarter of the usual stack limit.
 const ALL_BYTES_MAX: usize = 2 << 20;
@@ -19,14 +19,13 @@ impl Rules<'_> {
     /// Reports arguments and environment variables that are too long for Linux to start the app's
     /// program, unless the stored definition `before` has the same problem.
     pub(super) fn launch(&mut self, before: Option<&App>) {
-        let defaults = self.config.defaults;
-        let mut problems = problems(self.app, defaults);
+        let mut problems = problems(self.app);
         // Ignore problems that the stored app already has, so that it can still be suspended or
         // fixed step by step.
         if !problems.is_empty()
             && let Some(before) = before
         {
-            let stored = self::problems(before, defaults);
+            let stored = self::problems(before);
             problems.retain(|problem| !stored.contains(problem));
         }
         self.problems.append(&mut problems);
@@ -36,7 +35,7 @@ impl Rules<'_> {
 /// Returns a problem for each argument or variable that is too long for Linux, and one if their
 /// total is. Validation rejects such an app when it is submitted, because each of its tasks would
 /// fail to start.
-fn problems(app: &App, defaults: Defaults) -> Vec<Problem> {
+fn problems(app: &App) -> Vec<Problem> {
     let mut problems = Vec::new();
     let mut limit = |bytes: usize, what: &str, path: &dyn Fn() -> String| {
         if bytes > ARGUMENT_BYTES_MAX {
@@ -69,8 +68,7 @@ fn problems(app: &App, defaults: Defaults) -> Vec<Problem> {
     limit(check.map_or(0, |own| length(&own.command)), "has", &|| {
         "/check/exec".into()
     });
-    // In an older cluster, such an app deploys, and only its backups fail.
-    if let Some(policy) = app.backup.as_ref().filter(|_| defaults.has_0_4()) {
+    if let Some(policy) = &app.backup {
         let test = policy.test.as_ref().map_or(0, |test| test.command.len());
         limit(length(&policy.command), "has", &|| "/backup/command".into());
         limit(length(&policy.restore_command), "has", &|| {

@@ -1,7 +1,7 @@
 //! The rules for `step`, `restartPolicy` and `dependsOn`.
 
 use super::{DEPENDENCIES_MAX, Rules};
-use crate::definition::{GUARD_ALIAS, Restart, SECRET_RESTART_LABEL, UnreachableStrategy};
+use crate::definition::{Restart, SECRET_RESTART_LABEL, UnreachableStrategy};
 use alloc::format;
 
 impl Rules<'_> {
@@ -14,13 +14,6 @@ impl Rules<'_> {
                 self.require(false, "/dependsOn", &message);
             }
         }
-        self.require(
-            app.has_mounts()
-                || !app.needs_guard()
-                || !app.secrets.sources.contains_key(GUARD_ALIAS),
-            "/secrets",
-            &format!("{GUARD_ALIAS} is reserved: choose another name"),
-        );
         match app.lifecycle.restart {
             Restart::Always => {}
             Restart::OnFailure => self.may_complete("/restartPolicy"),

@@ -4,7 +4,7 @@ use super::container::VOLUME_MIB_MAX;
 use super::{APP_BYTES_MAX, Rules};
 use crate::Config;
 use crate::api::Problem;
-use crate::definition::{App, GUARD_ALIAS, UnreachableStrategy};
+use crate::definition::{App, UnreachableStrategy};
 use alloc::format;
 use alloc::vec::Vec;
 use tepui_core::wire;
@@ -55,11 +55,6 @@ impl Rules<'_> {
                 .any(|one| is_secret(&one.container_path)),
             PATH,
             "A named volume needs a path that no secret has.",
-        );
-        self.require(
-            !app.secrets.sources.contains_key(GUARD_ALIAS),
-            "/secrets",
-            &format!("{GUARD_ALIAS} is reserved: choose another name"),
         );
         self.require(
             app.pod.is_none(),

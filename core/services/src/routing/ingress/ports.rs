@@ -86,8 +86,7 @@ impl Config {
     pub(crate) fn allows_publishing(&self, port: u16) -> bool {
         match &self.publishable_ports {
             Some(ports) => ports.contains(port),
-            None if self.defaults.has_0_4() => NOT_OF_HOSTS.iter().any(|all| all.contains(&port)),
-            None => true,
+            None => NOT_OF_HOSTS.iter().any(|all| all.contains(&port)),
         }
     }
 

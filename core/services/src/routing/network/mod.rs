@@ -27,7 +27,6 @@ use tepui_core::wire::{self, DecodeError};
 use tepui_network::{
     AppEntry, AppNames, Change, Feed, InstanceEntry, Settings, Subnet, View, Zone,
 };
-use tepui_workload::Defaults;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct ClusterNetwork {
@@ -47,9 +46,6 @@ pub struct ClusterNetwork {
     claims: BTreeMap<u32, BTreeMap<(Wall, TaskId), InstanceEntry>>,
     /// The tasks whose kill waits until the hosts have applied this number of changes.
     draining: BTreeMap<TaskId, u64>,
-    /// See [`AppNames::is_strict`].
-    #[serde(default)]
-    has_strict_names: bool,
 }
 
 #[cfg(test)]
@@ -86,11 +82,6 @@ impl ClusterNetwork {
             }
         }
         Ok(network)
-    }
-
-    /// Sets the defaults with which apps are published. Call this before the first one is.
-    pub fn set_defaults(&mut self, defaults: Defaults) {
-        self.has_strict_names = defaults.has_0_4();
     }
 
     /// Writes the entries that [`Self::restore`] reads.
@@ -200,7 +191,7 @@ impl ClusterNetwork {
             aliases: naming.aliases,
             has_identity: naming.has_identity,
             segments: naming.segments,
-            is_strict: self.has_strict_names,
+            is_strict: true,
         }
     }
 

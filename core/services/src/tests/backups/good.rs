@@ -153,10 +153,7 @@ fn a_requested_backup_goes_to_the_next_host_if_one_fails() {
 
 #[test]
 fn beside_another_team_a_group_gets_half_of_a_hosts_space() {
-    let config = Config {
-        defaults: tepui_workload::Defaults::V0_4,
-        ..hosts::config()
-    };
+    let config = hosts::config();
     let mut site = Site::with(&[]);
     site.host = Host::with_config(config, &db(1000));
     let mut other = db(2);

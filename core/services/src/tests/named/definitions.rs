@@ -201,8 +201,6 @@ fn defining_and_mounting_need_permissions() {
         &[writer("/shop/db", "data")],
     );
     assert_eq!(affected(command), ["volume /shop/data", "app /shop/db 1"]);
-    let settings = reader.settings_of_0_4(tepui_workload::Defaults::V0_3);
-    assert_eq!(settings, ["named volumes"]);
 }
 
 #[test]

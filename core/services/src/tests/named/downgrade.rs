@@ -1,4 +1,4 @@
-//! Tests what release 0.3.0 sees of named volumes, and the next upgrade.
+//! Tests opening entries that release 0.3.0 has changed without seeing their named volumes.
 //!
 //! This scheduler stands in for that release. It gets the entries as that release reads them:
 //! without the steps of unknown deployments, and without the fields that it does not have.
@@ -69,29 +69,16 @@ fn upgrade(cluster: &mut Cluster, unseen: Unseen) {
 }
 
 #[test]
-fn the_earlier_release_keeps_tasks_running_but_starts_none() {
+fn a_volume_that_the_earlier_release_took_for_a_stray_returns_to_its_app() {
     let mut cluster = Cluster::with_db();
     let (task, key) = (cluster.task("/shop/db"), cluster.key("/shop/data"));
     let unseen = downgrade(&mut cluster);
-    assert_eq!(
-        (cluster.task("/shop/db"), cluster.host.ready("/shop/db")),
-        (task.clone(), 1)
-    );
     assert_eq!(cluster.services().strays()[0].key, key);
-    cluster.refuses(Change::Restart(path("/shop/db")), "secret");
     upgrade(&mut cluster, unseen);
     assert_eq!(cluster.task("/shop/db"), task);
     assert_eq!(cluster.services().strays(), []);
     assert_eq!(cluster.services().data_warnings(), []);
     assert_eq!(cluster.host.reserved(), [0, 0, 101]);
-
-    let unseen = downgrade(&mut cluster);
-    cluster.host.bench.report(&task, TaskState::Killed);
-    cluster.host.run(3);
-    assert_eq!(cluster.host.bench.launched.len(), 1);
-    cluster.says("/shop/db", "named-volumes-need-tepui-0.4");
-    upgrade(&mut cluster, unseen);
-    assert_eq!(cluster.key_in_use("/shop/db"), key);
 }
 
 #[test]

@@ -4,7 +4,6 @@ use super::*;
 use crate::tests::hosts::{self, Host, agent_id, sized};
 use alloc::collections::{BTreeMap, BTreeSet};
 use tepui_network::Lookup;
-use tepui_workload::Defaults;
 
 fn numbered(mut app: App, instances: u32) -> App {
     app.instances = instances;
@@ -263,10 +262,7 @@ fn a_wiped_instance_starts_empty_instead_of_on_the_volume_of_another() {
 fn an_app_with_unused_volumes_cannot_gain_an_identity() {
     let mut plain = sized("/db", 100, 50);
     plain.instances = 2;
-    let config = Config {
-        defaults: Defaults::V0_4,
-        ..hosts::config()
-    };
+    let config = hosts::config();
     let mut host = Host::with_config(config, &plain);
     assert_eq!(host.bench.refusal(put(&db(1)))[0].path, "/stableIdentity");
     let before = host.keys(VolumeState::Attached);

@@ -112,7 +112,7 @@ fn a_move_to_an_unfit_or_from_an_absent_agent_is_refused() {
 #[test]
 fn a_restore_chooses_the_lost_volume_its_newest_backup_and_a_host_without_an_instance() {
     use RefusalReason::{Ambiguous, Missing, Unavailable, Unfit};
-    let mut host = Host::newest(&db(2));
+    let mut host = Host::with(&db(2));
     let keys = Vec::from_iter(host.keys(VolumeState::Attached));
     let holder = host.add("holder");
     let newest = restore(RestoreSource::NewestBackup);

@@ -1,4 +1,4 @@
-//! What the defaults of 0.4 change for apps with volumes, and the notices about their data.
+//! The defaults of apps with volumes, and the notices about their data.
 
 use crate::tests::*;
 use alloc::collections::BTreeSet;
@@ -6,12 +6,10 @@ use tepui_core::ids::TaskId;
 use tepui_core::model::{Source, TaskStatus};
 use tepui_core::scheduler::Event as MasterEvent;
 use tepui_mesos_v1::{protobuf, v1};
-use tepui_workload::Defaults;
 
-fn bench_with(defaults: Defaults) -> Bench {
+fn new_bench() -> Bench {
     Bench::with(Config {
         min_uptime: Duration::ZERO,
-        defaults,
         ..Config::default()
     })
 }
@@ -25,42 +23,39 @@ fn options(seeds: bool, is_soft: bool) -> v1::VolumeOptions {
 
 #[test]
 fn a_launch_has_the_grace_period_and_the_options_of_the_defaults() {
-    let launch = |defaults, app: &App| {
-        let mut bench = bench_with(defaults);
+    let launch = |app: &App| {
+        let mut bench = new_bench();
         bench.deploy(app);
         let task = &bench.launched[0];
         let message: v1::TaskInfo = protobuf::decode(&task.verbatim).unwrap();
         (task.kill_grace, message.container.unwrap().volume_options)
     };
     let mut db = resident("/db", 1);
-    assert_eq!(launch(Defaults::V0_3, &db), (None, None));
     let expected = (Some(30 * SECOND), Some(options(false, true)));
-    assert_eq!(launch(Defaults::V0_4, &db), expected);
+    assert_eq!(launch(&db), expected);
     let container = db.container.as_mut().unwrap();
     container.image = Some("postgres".into());
     container.options.enforces_volume_size = true;
     db.kill_grace = Some(SECOND);
     let expected = (Some(SECOND), Some(options(true, false)));
-    assert_eq!(launch(Defaults::V0_4, &db), expected);
+    assert_eq!(launch(&db), expected);
 }
 
 #[test]
 fn apps_with_volumes_spread_over_agents() {
-    for (defaults, expected) in [(Defaults::V0_3, 1), (Defaults::V0_4, 3)] {
-        let mut bench = bench_with(defaults);
-        bench.deploy(&resident("/a", 1));
-        bench.fail_over();
-        bench.change(put(&resident("/b", 1)));
-        bench.change(put(&resident("/c", 1)));
-        bench.settle();
-        let agents = BTreeSet::from_iter(bench.launched.iter().map(|task| &task.agent_id));
-        assert_eq!(agents.len(), expected, "{defaults}");
-    }
+    let mut bench = new_bench();
+    bench.deploy(&resident("/a", 1));
+    bench.fail_over();
+    bench.change(put(&resident("/b", 1)));
+    bench.change(put(&resident("/c", 1)));
+    bench.settle();
+    let agents = BTreeSet::from_iter(bench.launched.iter().map(|task| &task.agent_id));
+    assert_eq!(agents.len(), 3);
 }
 
 #[test]
 fn a_removed_volume_frees_its_agent_for_the_next_one() {
-    let mut bench = bench_with(Defaults::V0_4);
+    let mut bench = new_bench();
     for id in ["/a", "/b", "/c"] {
         bench.deploy(&resident(id, 1));
     }
@@ -130,7 +125,7 @@ fn the_notices_of_agents_are_shown_with_the_app() {
 
 #[test]
 fn the_containers_of_a_pod_get_the_defaults_of_its_volume() {
-    let mut bench = bench_with(Defaults::V0_4);
+    let mut bench = new_bench();
     let mut app = App {
         cmd: None,
         pod: pods::pod("/p", 1, "one").pod,

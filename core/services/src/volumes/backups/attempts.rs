@@ -52,8 +52,7 @@ impl Attempt {
 /// The team of `id`, if its space for backups is limited because another team has backups too.
 fn limited_team(id: &PathId, apps: Apps<'_>) -> Option<Zone> {
     let team = id.team();
-    let is_limited = apps.config.defaults.has_0_4()
-        && apps.with_backup_policy().any(|other| other.team() != team);
+    let is_limited = apps.with_backup_policy().any(|other| other.team() != team);
     is_limited.then_some(team)
 }
 

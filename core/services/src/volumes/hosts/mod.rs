@@ -234,18 +234,6 @@ impl Volumes {
             }
             TaskState::GoneByOperator => {
                 self.record_absence(agent_id, AbsenceKind::Gone, status, turn);
-                // A named volume is never replaced by an empty one without an order.
-                let Some(key) = key else { return };
-                // If the volume's record was restored from a backup and is not verified yet, the
-                // agent id that is gone may be only the previous id of a host that is still in the
-                // cluster.
-                let service = turn.apps().services.get(task.app_id());
-                let is_verified = service.is_some_and(|service| !service.is_unverified(key));
-                // As in Marathon, the instance restarts with an empty volume. Unlike there, the old
-                // volume is not deleted.
-                if turn.apps().config.keep_volumes.is_zero() && is_verified {
-                    self.detach_as_replaced(key, Retention::Lost, turn);
-                }
             }
             TaskState::Running => {
                 self.hosts.set_present(agent_id, turn.step);

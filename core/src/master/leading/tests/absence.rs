@@ -41,7 +41,7 @@ fn frameworks(harness: &Harness) -> usize {
 
 #[test]
 fn an_end_is_told_once_it_is_stored_and_the_next_leader_finishes_it() {
-    let (mut harness, agent, id) = Harness::with_running_task(&Config::default());
+    let (mut harness, agent, id) = Harness::with_running_task(&Config::of_mesos());
     harness.prompt = false;
     let framework_id = id.clone();
     assert_eq!(harness.operator(Request::Teardown { framework_id }), None);
@@ -62,7 +62,7 @@ fn an_end_is_told_once_it_is_stored_and_the_next_leader_finishes_it() {
 
 #[test]
 fn a_scheduler_that_ends_its_framework_is_answered_once_that_is_stored() {
-    let (mut harness, _, _) = Harness::with_running_task(&Config::default());
+    let (mut harness, _, _) = Harness::with_running_task(&Config::of_mesos());
     harness.prompt = false;
     harness.send(2, CallId(5), Call::Teardown);
     harness.send(2, CallId(6), Call::Teardown);
@@ -83,7 +83,7 @@ fn a_scheduler_that_ends_its_framework_is_answered_once_that_is_stored() {
 
 #[test]
 fn what_arrives_while_an_end_is_stored_waits_for_it() {
-    let (mut harness, _, id) = Harness::with_running_task(&Config::default());
+    let (mut harness, _, id) = Harness::with_running_task(&Config::of_mesos());
     harness.prompt = false;
     harness.send(2, CallId(0), Call::Teardown);
     harness.send(3, CallId(7), again(&id));
@@ -111,7 +111,7 @@ fn what_arrives_while_an_end_is_stored_waits_for_it() {
 
 #[test]
 fn a_broken_connection_waits_for_no_framework_any_more() {
-    let (mut harness, _, one) = Harness::with_running_task(&Config::default());
+    let (mut harness, _, one) = Harness::with_running_task(&Config::of_mesos());
     let other = harness.subscribe(3, framework_info(None));
     harness.prompt = false;
     harness.send(2, CallId(0), Call::Teardown);
@@ -128,7 +128,7 @@ fn a_broken_connection_waits_for_no_framework_any_more() {
 
 #[test]
 fn an_end_that_the_registrar_does_not_take_is_refused_or_tried_again() {
-    let (mut harness, _, _) = Harness::with_running_task(&Config::default());
+    let (mut harness, _, _) = Harness::with_running_task(&Config::of_mesos());
     harness.prompt = false;
     harness.send(2, CallId(5), Call::Teardown);
     harness.refuse_store();
@@ -159,7 +159,7 @@ fn an_end_that_the_registrar_does_not_take_is_refused_or_tried_again() {
 
 #[test]
 fn connections_that_break_and_return_cost_no_writes() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let id = harness.subscribe(2, framework_info(None));
     harness.prompt = false;
     for from in 3..20 {
@@ -175,7 +175,7 @@ fn connections_that_break_and_return_cost_no_writes() {
 
 #[test]
 fn a_return_after_an_absence_that_was_stored_is_stored_first() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let id = harness.subscribe(2, framework_info(None));
     harness.disconnect(2);
     harness.wait(Duration::from_secs(59));
@@ -200,7 +200,7 @@ fn a_return_after_an_absence_that_was_stored_is_stored_first() {
 fn a_failover_time_out_goes_on_under_the_next_leader() {
     let config = Config {
         failover_precision: Duration::from_secs(5),
-        ..Config::default()
+        ..Config::of_mesos()
     };
     let (mut harness, agent, id) = Harness::with_running_task(&config);
     harness.disconnect(2);
@@ -219,7 +219,7 @@ fn a_failover_time_out_goes_on_under_the_next_leader() {
 #[test]
 fn a_framework_that_no_agent_reports_ends_all_the_same() {
     for asks in [true, false] {
-        let mut harness = Harness::new(&Config::default());
+        let mut harness = Harness::new(&Config::of_mesos());
         let id = harness.subscribe(2, framework_info(None));
         harness.disconnect(2);
         harness.wait(Duration::from_secs(40));

@@ -51,7 +51,7 @@ const PING: ToAgent = ToAgent::Ping { registered: true };
 
 #[test]
 fn an_agent_is_told_its_id_only_once_it_is_stored() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     harness.prompt = false;
     harness.agent(1, register(7, 1));
     assert_eq!(harness.take(), []);
@@ -68,7 +68,7 @@ fn an_agent_is_told_its_id_only_once_it_is_stored() {
 
 #[test]
 fn a_registration_that_comes_twice_gets_one_id() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     harness.prompt = false;
     harness.agent(1, register(7, 1));
     harness.agent(1, register(7, 1));
@@ -93,7 +93,7 @@ fn a_registration_that_comes_twice_gets_one_id() {
 
 #[test]
 fn an_id_that_an_earlier_leader_stored_is_told_by_the_next() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     harness.prompt = false;
     harness.agent(1, register(7, 1));
     let operation = harness.stores.pop_front().unwrap();
@@ -117,7 +117,7 @@ fn an_id_that_an_earlier_leader_stored_is_told_by_the_next() {
 
 #[test]
 fn an_agent_that_disconnects_while_it_is_stored_is_admitted() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     harness.prompt = false;
     harness.agent(1, register(7, 1));
     harness.disconnect(1);
@@ -129,7 +129,7 @@ fn an_agent_that_disconnects_while_it_is_stored_is_admitted() {
 
 #[test]
 fn an_agent_that_answers_stays_and_one_that_does_not_is_unreachable_after_75_s() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let silent = harness.register(1);
     let alive = harness.register(2);
     for _ in 0..5 {
@@ -146,7 +146,7 @@ fn an_agent_that_answers_stays_and_one_that_does_not_is_unreachable_after_75_s()
 
 #[test]
 fn one_tick_marks_only_so_many_silent_agents() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     for number in 1..=1_100 {
         harness.register(number);
     }
@@ -159,7 +159,7 @@ fn one_tick_marks_only_so_many_silent_agents() {
 
 #[test]
 fn nothing_happens_to_an_agent_before_it_is_stored_unreachable() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let id = harness.register(1);
     harness.prompt = false;
     harness.wait(Duration::from_secs(75));
@@ -184,7 +184,7 @@ fn nothing_happens_to_an_agent_before_it_is_stored_unreachable() {
 
 #[test]
 fn a_return_during_the_store_is_held_and_then_taken() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let id = harness.register(1);
     harness.prompt = false;
     harness.wait(Duration::from_secs(75));
@@ -215,7 +215,7 @@ fn removals_are_limited_and_an_answer_cancels_one_that_waits() {
     };
     let config = Config {
         agent_removal_rate_limit: Some(limit),
-        ..Config::default()
+        ..Config::of_mesos()
     };
     let mut harness = Harness::new(&config);
     for peer in 1..=3 {
@@ -238,7 +238,7 @@ fn removals_are_limited_and_an_answer_cancels_one_that_waits() {
 
 #[test]
 fn a_return_without_news_costs_no_store() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let id = harness.register(1);
     let mut next = harness.fail_over();
     next.prompt = false;
@@ -253,7 +253,7 @@ fn a_return_without_news_costs_no_store() {
 
 #[test]
 fn the_newer_run_wins_in_whatever_order_they_come() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let id = harness.register(1);
     harness.agent(3, reregister(&id, 2));
     harness.take();
@@ -273,7 +273,7 @@ fn the_newer_run_wins_in_whatever_order_they_come() {
 
 #[test]
 fn an_older_connection_of_the_same_run_is_stale() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let id = harness.register(1);
     harness.agent(5, reregister(&id, 1));
     harness.take();
@@ -285,7 +285,7 @@ fn an_older_connection_of_the_same_run_is_stale() {
 
 #[test]
 fn agents_that_do_not_return_after_an_election_are_unreachable_in_registry_and_memory() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let lost = harness.register(1);
     let back = harness.register(2);
     let mut next = harness.fail_over();
@@ -307,7 +307,7 @@ fn agents_that_do_not_return_after_an_election_are_unreachable_in_registry_and_m
 fn a_leader_that_misses_too_many_steps_down_rather_than_remove_them() {
     let config = Config {
         recovery_agent_removal_limit_percent: 50,
-        ..Config::default()
+        ..Config::of_mesos()
     };
     let mut harness = Harness::new(&config);
     for peer in 1..=3 {
@@ -322,7 +322,7 @@ fn a_leader_that_misses_too_many_steps_down_rather_than_remove_them() {
 
 #[test]
 fn a_removed_agent_is_sent_away_by_this_leader_and_the_next() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let id = harness.register(1);
     harness.agent(1, ToMaster::Unregister);
     assert!(harness.registry.admitted().is_empty());
@@ -354,7 +354,7 @@ fn schedule(harness: &mut Harness) -> Vec<MachineId> {
 
 #[test]
 fn an_unreachable_agent_that_returns_to_a_machine_that_is_down_is_removed() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let id = harness.register(1);
     harness.wait(Duration::from_secs(90));
     assert!(harness.registry.unreachable().contains_key(&id));
@@ -366,7 +366,7 @@ fn an_unreachable_agent_that_returns_to_a_machine_that_is_down_is_removed() {
 
 #[test]
 fn nothing_is_offered_of_a_machine_that_is_down() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let id = harness.register(1);
     harness.subscribe(2, framework_info(None));
     assert_eq!(harness.offers().len(), 1);
@@ -391,7 +391,7 @@ fn nothing_is_offered_of_a_machine_that_is_down() {
 #[test]
 fn an_agent_that_unregisters_while_it_is_marked_is_removed_afterwards() {
     for silent in [true, false] {
-        let mut harness = Harness::new(&Config::default());
+        let mut harness = Harness::new(&Config::of_mesos());
         let agent_id = harness.register(1);
         harness.prompt = false;
         if silent {
@@ -410,7 +410,7 @@ fn an_agent_that_unregisters_while_it_is_marked_is_removed_afterwards() {
 
 #[test]
 fn an_agent_that_unregisters_while_its_return_is_stored_is_removed_afterwards() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let id = harness.register(1);
     harness.wait(Duration::from_secs(90));
     harness.prompt = false;
@@ -422,7 +422,7 @@ fn an_agent_that_unregisters_while_its_return_is_stored_is_removed_afterwards() 
 
 #[test]
 fn whom_the_operator_gave_up_is_shut_down() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let id = harness.register(1);
     assert_eq!(harness.mark_gone(&id), Ok(Answer::Done));
     let said = harness.take();
@@ -455,7 +455,7 @@ fn whom_the_operator_gave_up_is_shut_down() {
 
 #[test]
 fn what_the_registrar_does_not_take_is_asked_for_again() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     harness.prompt = false;
     harness.agent(1, register(7, 1));
     harness.refuse_store();
@@ -472,7 +472,7 @@ fn what_the_registrar_does_not_take_is_asked_for_again() {
 
 #[test]
 fn an_agent_that_describes_itself_again_is_stored_first() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let id = harness.register(1);
     harness.prompt = false;
     let mut report = reregistration(id.as_str(), 2, [].into());

@@ -37,7 +37,7 @@ fn dropped(why: &str) -> Result<(), Reject> {
 
 #[test]
 fn a_refused_subscription_is_told_so_on_its_stream_which_ends() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     harness.call(2, subscribe(multi_role(&["a", "b", "a"]), &[]));
     let message = "'FrameworkInfo.roles' contains duplicate items: { a }".to_string();
     let close = Effect::Close { peer: peer(2) };
@@ -47,7 +47,7 @@ fn a_refused_subscription_is_told_so_on_its_stream_which_ends() {
 
 #[test]
 fn subscriptions_are_refused_in_the_words_of_mesos() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let mut two = framework_info(None);
     two.roles.push(role("db"));
     let why = "'FrameworkInfo.roles' must not be set when the framework is not MULTI_ROLE capable";
@@ -65,7 +65,7 @@ fn subscriptions_are_refused_in_the_words_of_mesos() {
 
 #[test]
 fn a_framework_of_many_roles_may_have_none_yet() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     harness.register(1);
     harness.subscribe(2, multi_role(&[]));
     assert_eq!(harness.offers().len(), 0);
@@ -76,7 +76,7 @@ fn a_framework_of_many_roles_may_have_none_yet() {
 
 #[test]
 fn who_subscribes_again_keeps_what_never_changes() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let id = harness.subscribe(2, framework_info(None));
     let mut info = framework_info(Some(id.as_str()));
     info.user = "root".to_string();
@@ -103,7 +103,7 @@ fn who_subscribes_again_keeps_what_never_changes() {
 
 #[test]
 fn an_update_of_what_never_changes_is_refused() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let id = harness.subscribe(2, framework_info(None));
     let update = |change: fn(&mut FrameworkInfo), suppressed: &[&str]| {
         let mut info = framework_info(Some(id.as_str()));
@@ -139,7 +139,7 @@ fn an_update_of_what_never_changes_is_refused() {
 
 #[test]
 fn calls_of_unknown_and_of_disconnected_frameworks_differ() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let id = harness.subscribe(2, framework_info(None));
     harness.disconnect(2);
     let message = |named: &str| crate::message::scheduler::ToMaster {
@@ -171,7 +171,7 @@ fn calls_of_unknown_and_of_disconnected_frameworks_differ() {
 
 #[test]
 fn a_role_of_others_voids_the_whole_call() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     harness.subscribe(2, multi_role(&["a", "b"]));
     let call = Call::Suppress {
         roles: [role("a"), role("c")].into(),
@@ -189,7 +189,7 @@ fn a_role_of_others_voids_the_whole_call() {
 
 #[test]
 fn one_role_is_suppressed_and_revived_without_the_others() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     harness.subscribe(2, multi_role(&["a", "b"]));
     harness.call(
         2,
@@ -316,7 +316,7 @@ fn an_answer_keeps_the_reason_of_an_interrupted_launch() {
         (MasterDisconnected, MasterDisconnected),
         (TaskInvalid, Reconciliation),
     ] {
-        let (mut harness, agent, framework) = Harness::with_running_task(&Config::default());
+        let (mut harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
         let mut dropped = status("t", &agent, TaskState::Dropped, Some(2));
         dropped.reason = Some(own);
         harness.update(1, &framework, dropped);
@@ -328,7 +328,7 @@ fn an_answer_keeps_the_reason_of_an_interrupted_launch() {
 
 #[test]
 fn an_answer_repeats_what_was_said_of_the_container_and_the_record_keeps_all() {
-    let (mut harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (mut harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     let mut healthy = status("t", &agent, TaskState::Running, Some(2));
     healthy.verbatim = Arc::from([7, 8]);
     healthy.data = Arc::from([1]);
@@ -354,7 +354,7 @@ fn an_answer_repeats_what_was_said_of_the_container_and_the_record_keeps_all() {
 
 #[test]
 fn a_call_with_very_many_entries_is_refused_and_one_with_many_costs_one_notice() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     harness.subscribe(2, framework_info(None));
     let id = OfferId::new("1.1-O999").unwrap();
     let decline = |count| Call::Decline {

@@ -41,7 +41,7 @@ fn nothing(_: &mut Capabilities) {}
 
 #[test]
 fn agents_with_gpus_are_for_those_who_want_gpus() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let mut info = agent_info(None);
     info.resources = resources("cpus:4;mem:4096;gpus:1");
     register(&mut harness, 1, info.clone());
@@ -56,7 +56,7 @@ fn agents_with_gpus_are_for_those_who_want_gpus() {
 fn agents_of_other_regions_are_for_those_who_know_regions() {
     let config = Config {
         region: Some("here".to_string()),
-        ..Config::default()
+        ..Config::of_mesos()
     };
     let mut harness = Harness::new(&config);
     for (from, region) in [(1, "here"), (3, "there")] {
@@ -102,7 +102,7 @@ fn odd() -> (Resources, [Resources; 3]) {
 
 #[test]
 fn of_what_not_everybody_takes_each_is_offered_what_it_takes() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let (plain, parts) = odd();
     let mut info = agent_info(None);
     info.resources = parts
@@ -136,7 +136,7 @@ fn of_what_not_everybody_takes_each_is_offered_what_it_takes() {
 
 #[test]
 fn a_framework_that_learns_is_offered_more() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let mut agent = agent_info(None);
     agent.resources = resources("cpus:4;mem:4096;gpus:1");
     register(&mut harness, 1, agent);

@@ -16,7 +16,7 @@ fn violated(leading: &Leading, checked: &mut Checked) -> Vec<&'static str> {
 
 #[test]
 fn a_check_of_changes_finds_every_drift_even_if_it_heals() {
-    let (mut harness, ..) = Harness::with_running_task(&Config::default());
+    let (mut harness, ..) = Harness::with_running_task(&Config::of_mesos());
     harness.register(7);
     harness.wait(Duration::from_secs(2));
     let leading = &mut harness.leading;

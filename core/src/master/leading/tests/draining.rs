@@ -62,7 +62,7 @@ fn operation(harness: &mut Harness) -> (AgentId, OperationReport) {
 
 #[test]
 fn an_agent_with_operations_is_draining_until_their_outcomes_are_known() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let (id, report) = operation(&mut harness);
     assert_eq!(harness.operator(drain(&id, false)), DONE);
     harness.agent(1, ToMaster::Empty);
@@ -86,7 +86,7 @@ fn an_agent_with_operations_is_draining_until_their_outcomes_are_known() {
 
 #[test]
 fn an_agent_is_not_given_up_before_what_it_did_is_acknowledged() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let (id, report) = operation(&mut harness);
     assert_eq!(harness.operator(drain(&id, true)), DONE);
     let mut harness = harness.fail_over();
@@ -115,7 +115,7 @@ fn an_agent_is_not_given_up_before_what_it_did_is_acknowledged() {
 
 #[test]
 fn what_the_registrar_refuses_is_tried_again_later_and_not_at_once() {
-    let (mut harness, id, framework_id) = Harness::with_running_task(&Config::default());
+    let (mut harness, id, framework_id) = Harness::with_running_task(&Config::of_mesos());
     assert_eq!(harness.operator(drain(&id, false)), DONE);
     let killed = status("t", &id, TaskState::Killed, Some(2));
     harness.update(1, &framework_id, killed);
@@ -127,13 +127,13 @@ fn what_the_registrar_refuses_is_tried_again_later_and_not_at_once() {
     assert!(harness.stores.is_empty(), "a full registrar is left alone");
     harness.agent(1, ToMaster::Pong);
     harness.prompt = true;
-    harness.wait(Config::default().agent_ping_timeout);
+    harness.wait(Config::of_mesos().agent_ping_timeout);
     assert_eq!(state(&harness, &id), Some(DrainState::Drained));
 }
 
 #[test]
 fn agents_of_machines_that_are_down_are_removed_even_if_the_registrar_was_full() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     harness.register(1);
     assert_eq!(harness.operator(schedule("host")), DONE);
     harness.prompt = false;
@@ -149,7 +149,7 @@ fn agents_of_machines_that_are_down_are_removed_even_if_the_registrar_was_full()
 
 #[test]
 fn who_waits_behind_a_refused_store_is_answered() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let id = harness.register(1);
     harness.prompt = false;
     assert_eq!(harness.operator(drain(&id, false)), None);
@@ -174,7 +174,7 @@ fn who_waits_behind_a_refused_store_is_answered() {
 
 #[test]
 fn an_agent_is_drained_when_it_says_that_nothing_is_left() {
-    let (mut harness, id, _) = Harness::with_running_task(&Config::default());
+    let (mut harness, id, _) = Harness::with_running_task(&Config::of_mesos());
     harness.operator(drain(&id, false));
     // The master has removed the framework's tasks, while the agent is still ending them.
     harness.call(2, Call::Teardown);
@@ -185,16 +185,16 @@ fn an_agent_is_drained_when_it_says_that_nothing_is_left() {
 
 #[test]
 fn a_missing_agent_that_was_just_drained_is_given_up_all_the_same() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let id = harness.register(1);
     let mut next = harness.fail_over();
-    next.wait(Config::default().agent_reregister_timeout - Duration::from_secs(1));
+    next.wait(Config::of_mesos().agent_reregister_timeout - Duration::from_secs(1));
     next.prompt = false;
     next.operator(drain(&id, false));
     next.wait(Duration::from_secs(2));
     next.prompt = true;
     next.store_all();
-    next.wait(Config::default().agent_reregister_timeout);
+    next.wait(Config::of_mesos().agent_reregister_timeout);
     assert!(next.registry.unreachable().contains_key(&id));
 }
 

@@ -114,7 +114,7 @@ fn answer(harness: &mut Harness, from: u64, message: ToMaster) -> Answer {
 /// A leader with the original agent on connection 2. `COPY` has a copy of its work directory from
 /// before the original last recorded that its volumes were in use.
 fn with_original() -> (Harness, AgentId) {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let id = harness.register(1);
     harness.disconnect(1);
     let earlier = Host {

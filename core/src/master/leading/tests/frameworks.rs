@@ -50,7 +50,7 @@ fn failed_over(to: u64) -> Effect {
 
 #[test]
 fn a_framework_gets_an_id_and_heartbeats() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     harness.call(2, subscribe(framework_info(None)));
     let id = framework_id("1.1-0000");
     assert_eq!(harness.take(), welcome(&harness, 2, &id));
@@ -65,7 +65,7 @@ fn a_framework_gets_an_id_and_heartbeats() {
 
 #[test]
 fn a_repeated_subscription_tells_nobody_that_he_failed_over() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let id = harness.subscribe(2, framework_info(None));
     harness.call(2, subscribe(framework_info(None)));
     harness.call(2, again(&id));
@@ -76,7 +76,7 @@ fn a_repeated_subscription_tells_nobody_that_he_failed_over() {
 
 #[test]
 fn another_scheduler_takes_over_and_the_old_one_is_told() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     harness.register(1);
     let id = harness.subscribe(2, framework_info(None));
     assert_eq!(harness.offers().len(), 1);
@@ -99,7 +99,7 @@ fn another_scheduler_takes_over_and_the_old_one_is_told() {
 
 #[test]
 fn a_connection_speaks_for_its_own_framework_only() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let one = harness.subscribe(2, framework_info(None));
     let two = harness.subscribe(3, framework_info(None));
     harness.call_as(3, Some(&one), Call::Teardown);
@@ -113,7 +113,7 @@ fn a_connection_speaks_for_its_own_framework_only() {
 #[test]
 fn a_scheduler_is_accepted_just_before_its_time_and_refused_just_after() {
     for (late, accepted) in [(59_999, true), (60_000, false)] {
-        let mut harness = Harness::new(&Config::default());
+        let mut harness = Harness::new(&Config::of_mesos());
         let id = harness.subscribe(2, framework_info(None));
         harness.disconnect(2);
         // No tick happens, as if the node was busy.
@@ -127,7 +127,7 @@ fn a_scheduler_is_accepted_just_before_its_time_and_refused_just_after() {
 
 #[test]
 fn the_time_out_of_an_earlier_absence_is_void() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let id = harness.subscribe(2, framework_info(None));
     harness.disconnect(2);
     harness.wait(Duration::from_secs(50));
@@ -148,7 +148,7 @@ fn the_time_out_of_an_earlier_absence_is_void() {
 
 #[test]
 fn a_huge_failover_time_out_is_never_rather_than_at_once() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let mut info = framework_info(None);
     info.failover_timeout = Duration::from_secs(100_000_000_000_000_000);
     harness.subscribe(2, info);
@@ -159,7 +159,7 @@ fn a_huge_failover_time_out_is_never_rather_than_at_once() {
 
 #[test]
 fn a_ghost_gives_its_offers_back_and_ends() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     harness.register(1);
     harness.subscribe(2, framework_info(None));
     assert_eq!(harness.offers().len(), 1);
@@ -173,7 +173,7 @@ fn a_ghost_gives_its_offers_back_and_ends() {
 
 #[test]
 fn a_framework_that_was_torn_down_never_returns() {
-    let (mut harness, _, id) = Harness::with_running_task(&Config::default());
+    let (mut harness, _, id) = Harness::with_running_task(&Config::of_mesos());
     harness.call(2, Call::Teardown);
     let shutdown = ToAgent::ShutdownFramework {
         framework_id: id.clone(),
@@ -198,7 +198,7 @@ fn a_framework_that_was_torn_down_never_returns() {
 
 #[test]
 fn a_teardown_is_answered_before_the_connection_is_closed() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     harness.subscribe(2, framework_info(None));
     assert_eq!(harness.ask(2, Call::Teardown), Ok(()));
     let close = Effect::Close { peer: peer(2) };
@@ -209,7 +209,7 @@ fn a_teardown_is_answered_before_the_connection_is_closed() {
 fn ended_frameworks_are_kept_up_to_a_bound() {
     let config = Config {
         max_completed_frameworks: 2,
-        ..Config::default()
+        ..Config::of_mesos()
     };
     let mut harness = Harness::new(&config);
     for peer in 10..15 {
@@ -225,7 +225,7 @@ fn ended_frameworks_are_kept_up_to_a_bound() {
 
 #[test]
 fn a_framework_of_an_earlier_leader_is_taken_as_it_says() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let id = framework_id("0.7-0042");
     harness.call(2, again(&id));
     assert_eq!(harness.take(), welcome(&harness, 2, &id));
@@ -235,7 +235,7 @@ fn a_framework_of_an_earlier_leader_is_taken_as_it_says() {
 fn a_framework_known_through_its_tasks_ends_unless_its_scheduler_comes() {
     let config = Config {
         agent_reregister_timeout: Duration::from_secs(60),
-        ..Config::default()
+        ..Config::of_mesos()
     };
     let (harness, agent, id) = Harness::with_running_task(&config);
     for comes in [true, false] {
@@ -259,7 +259,7 @@ fn a_framework_known_through_its_tasks_ends_unless_its_scheduler_comes() {
 
 #[test]
 fn bad_descriptions_are_refused_and_change_nothing() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let mut none = framework_info(None);
     none.roles.clear();
     let mut two = framework_info(None);
@@ -291,7 +291,7 @@ fn bad_descriptions_are_refused_and_change_nothing() {
 
 #[test]
 fn agents_learn_that_a_scheduler_came_back() {
-    let (mut harness, _, id) = Harness::with_running_task(&Config::default());
+    let (mut harness, _, id) = Harness::with_running_task(&Config::of_mesos());
     harness.disconnect(2);
     harness.take();
     let info = framework_info(Some(id.as_str()));
@@ -303,7 +303,7 @@ fn agents_learn_that_a_scheduler_came_back() {
 
 #[test]
 fn a_changed_description_reaches_its_agents_and_voids_offers_of_roles_left() {
-    let (mut harness, _, id) = Harness::with_running_task(&Config::default());
+    let (mut harness, _, id) = Harness::with_running_task(&Config::of_mesos());
     harness.wait(Duration::from_secs(10));
     harness.take();
     assert_eq!(harness.leading.summary().offers, 1);

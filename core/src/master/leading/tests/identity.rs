@@ -8,7 +8,7 @@ use alloc::sync::Arc;
 
 #[test]
 fn an_agent_of_another_cluster_does_not_take_the_place_of_one_with_its_id() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let agent = harness.register(1);
     let returns = |nonce| {
         let report = Reregistration {

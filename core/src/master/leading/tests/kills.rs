@@ -20,7 +20,7 @@ fn kill(agent: Option<&AgentId>) -> Call {
 
 #[test]
 fn a_kill_that_crosses_the_end_of_its_task_is_answered_with_that_end() {
-    let (mut harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (mut harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     let failed = status("t", &agent, TaskState::Failed, Some(2));
     harness.update(1, &framework, failed);
     harness.acknowledge(2, &agent, "t", 2);
@@ -38,7 +38,7 @@ fn a_kill_that_crosses_the_end_of_its_task_is_answered_with_that_end() {
 
 #[test]
 fn a_kill_of_a_task_that_was_refused_is_answered_as_the_launch_was() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let agent = harness.register(1);
     harness.subscribe(2, framework_info(None));
     let void = OfferId::new("1.1-O99").unwrap();
@@ -51,7 +51,7 @@ fn a_kill_of_a_task_that_was_refused_is_answered_as_the_launch_was() {
 /// The scheduler connects to the new leader before the task's agent does.
 #[test]
 fn a_kill_waits_for_an_agent_that_is_missing_after_an_election() {
-    let (harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     let mut next = harness.fail_over();
     next.subscribe(6, framework_info(Some(framework.as_str())));
     next.take();
@@ -78,7 +78,7 @@ fn a_kill_waits_for_an_agent_that_is_missing_after_an_election() {
 
 #[test]
 fn an_agent_that_returns_is_told_to_kill_until_it_says_that_it_does() {
-    let (harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     let mut next = harness.fail_over();
     next.subscribe(6, framework_info(Some(framework.as_str())));
     next.call(6, kill(Some(&agent)));

@@ -76,7 +76,7 @@ fn an_accept_with_bad_offers_says_why() {
 
 #[test]
 fn offers_of_different_agents_or_roles_are_not_used_together() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let agent = harness.register(1);
     harness.register(4);
     harness.subscribe(2, multi_role(&["a", "b"]));
@@ -112,7 +112,7 @@ fn offers_of_different_agents_or_roles_are_not_used_together() {
 
 #[test]
 fn a_task_is_refused_in_the_words_of_mesos() {
-    let (mut harness, agent, _) = Harness::with_running_task(&Config::default());
+    let (mut harness, agent, _) = Harness::with_running_task(&Config::of_mesos());
     harness.wait(Duration::from_secs(6));
     let standing = harness.leading.standing_offers().next();
     let offer = standing.map(|(id, _)| id.clone()).unwrap();
@@ -187,7 +187,7 @@ fn revocable_and_other_resources_of_one_name_do_not_mix() {
 
 #[test]
 fn an_id_of_a_task_out_of_reach_is_not_used_again() {
-    let (mut harness, _, _) = Harness::with_running_task(&Config::default());
+    let (mut harness, _, _) = Harness::with_running_task(&Config::of_mesos());
     harness.disconnect(1);
     harness.wait(Duration::from_secs(80));
     let other = harness.register(5);

@@ -32,7 +32,7 @@ fn standing(harness: &Harness) -> usize {
 /// A leader with one agent. All resources of the agent are offered to the role `web`, whose limit
 /// allows no more. Also returns the agent's id.
 fn exhausted() -> (Harness, AgentId) {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     harness.subscribe(11, framework_info(None));
     let limit = update(&[quota("web", "", "cpus:4")], false);
     assert_eq!(harness.operator(limit), DONE);

@@ -8,7 +8,7 @@ use core::time::Duration;
 
 #[test]
 fn a_task_whose_end_waits_at_a_lost_agent_is_unreachable() {
-    let (mut harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (mut harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     let mut task = running(&framework, &agent);
     task.unacknowledged = Some(update_id(8));
     task.latest_state = TaskState::Failed;

@@ -6,7 +6,7 @@ use crate::master::leading::Config;
 
 #[test]
 fn agents_of_the_schedule_are_looked_at_in_turn() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     for from in 1..=3 {
         harness.register(from);
     }

@@ -49,7 +49,7 @@ struct Bench {
 
 impl Bench {
     fn new() -> Bench {
-        let mut harness = Harness::new(&Config::default());
+        let mut harness = Harness::new(&Config::of_mesos());
         let agent = harness.register(1);
         let framework = harness.subscribe(2, framework_info(None));
         let mut bench = Bench {
@@ -276,7 +276,7 @@ fn tasks_of_a_removed_framework_count_until_the_agent_has_stopped_them() {
     bench.harness.call(2, Call::Teardown);
     assert!(!bench.is_released());
     bench.harness.take();
-    bench.harness.wait(Config::default().agent_ping_timeout);
+    bench.harness.wait(Config::of_mesos().agent_ping_timeout);
     let again = to_agent(1, ToAgent::Ping { registered: false });
     assert!(bench.harness.take().contains(&again));
 
@@ -336,7 +336,7 @@ fn a_teams_framework_mounts_and_sees_only_the_volumes_of_its_groups() {
 #[test]
 fn in_a_secure_cluster_no_other_scheduler_publishes_names() {
     let mut bench = Bench::new();
-    bench.harness = Harness::new(&Config::default());
+    bench.harness = Harness::new(&Config::of_mesos());
     bench.publish("service/team", |_| ());
     assert!(bench.harness.leading.published_volumes().is_some());
     secure(&mut bench.harness, Mode::Secure);

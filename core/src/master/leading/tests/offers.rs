@@ -59,7 +59,7 @@ fn runs(said: &[Effect]) -> Vec<Vec<String>> {
 
 #[test]
 fn all_that_is_free_is_offered_soon() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let agent = harness.register(1);
     let framework = harness.subscribe(2, framework_info(None));
     harness.wait(Duration::from_millis(2));
@@ -80,7 +80,7 @@ fn all_that_is_free_is_offered_soon() {
 
 #[test]
 fn accepted_tasks_are_sent_marked_and_the_rest_is_offered_again() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let agent = harness.register(1);
     harness.subscribe(2, framework_info(None));
     let offer = harness.offers()[0].id.clone();
@@ -109,7 +109,7 @@ fn accepted_tasks_are_sent_marked_and_the_rest_is_offered_again() {
 
 #[test]
 fn an_offer_is_used_once() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let agent = harness.register(1);
     harness.subscribe(2, framework_info(None));
     let offer = harness.offers()[0].id.clone();
@@ -126,7 +126,7 @@ fn an_offer_is_used_once() {
 
 #[test]
 fn a_framework_without_partition_awareness_is_told_lost() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let agent = harness.register(1);
     let mut info = framework_info(None);
     info.capabilities.partition_aware = false;
@@ -138,7 +138,7 @@ fn a_framework_without_partition_awareness_is_told_lost() {
 
 #[test]
 fn nobody_uses_or_ends_an_offer_of_another() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let agent = harness.register(1);
     harness.subscribe(2, framework_info(None));
     let offer = harness.offers()[0].id.clone();
@@ -164,7 +164,7 @@ fn nobody_uses_or_ends_an_offer_of_another() {
 
 #[test]
 fn offers_of_different_agents_do_not_go_together() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let agent = harness.register(1);
     harness.register(4);
     harness.subscribe(2, framework_info(None));
@@ -186,7 +186,7 @@ fn offers_of_different_agents_do_not_go_together() {
 
 #[test]
 fn two_offers_of_one_agent_add_up() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let agent = harness.register(1);
     harness.subscribe(2, framework_info(None));
     let offer = harness.offers()[0].id.clone();
@@ -217,7 +217,7 @@ fn two_offers_of_one_agent_add_up() {
 
 #[test]
 fn a_bad_task_is_an_error_and_harms_no_other() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let agent = harness.register(1);
     let other = harness.register(4);
     harness.subscribe(2, framework_info(None));
@@ -264,7 +264,7 @@ fn a_bad_task_is_an_error_and_harms_no_other() {
 
 #[test]
 fn an_executor_is_paid_for_once_and_must_stay_the_same() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let agent = harness.register(1);
     harness.subscribe(2, framework_info(None));
     let offer = harness.offers()[0].id.clone();
@@ -308,7 +308,7 @@ fn an_executor_is_paid_for_once_and_must_stay_the_same() {
 
 #[test]
 fn a_group_is_launched_whole_or_not_at_all() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let agent = harness.register(1);
     harness.subscribe(2, framework_info(None));
     let offer = harness.offers()[0].id.clone();
@@ -334,7 +334,7 @@ fn a_group_is_launched_whole_or_not_at_all() {
 
 #[test]
 fn a_decline_filters_and_a_revive_lifts_it() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     harness.register(1);
     harness.subscribe(2, framework_info(None));
     for (revive, expected) in [(false, 0), (true, 1)] {
@@ -369,7 +369,7 @@ fn a_decline_filters_and_a_revive_lifts_it() {
 /// MESOS-10023: a revive also removes the filter of an accept call that was sent before it.
 #[test]
 fn an_accept_before_a_revive_leaves_no_filter() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let agent = harness.register(1);
     harness.subscribe(2, framework_info(None));
     let offer = harness.offers()[0].id.clone();
@@ -390,7 +390,7 @@ fn an_accept_before_a_revive_leaves_no_filter() {
 
 #[test]
 fn who_suppresses_gets_nothing_until_he_revives() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     harness.subscribe(2, framework_info(None));
     harness.call(2, Call::Suppress { roles: [].into() });
     harness.register(1);
@@ -402,7 +402,7 @@ fn who_suppresses_gets_nothing_until_he_revives() {
 
 #[test]
 fn offers_end_with_their_agent_and_are_made_again_when_it_returns() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let agent = harness.register(1);
     harness.subscribe(2, framework_info(None));
     let offer_id = harness.offers()[0].id.clone();
@@ -419,7 +419,7 @@ fn offers_end_with_their_agent_and_are_made_again_when_it_returns() {
 fn an_offer_that_stands_too_long_is_taken_back() {
     let config = Config {
         offer_timeout: Some(Duration::from_secs(10)),
-        ..Config::default()
+        ..Config::of_mesos()
     };
     let mut harness = Harness::new(&config);
     harness.register(1);
@@ -432,7 +432,7 @@ fn an_offer_that_stands_too_long_is_taken_back() {
 
 #[test]
 fn what_cannot_be_counted_is_not_offered() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let mut fx = Outbox::new(100);
     let mut info = agent_info(None);
     info.resources = resources("cpus:1000000000000;mem:1");

@@ -109,7 +109,7 @@ pub(super) fn offered(harness: &mut Harness) -> Vec<alloc::string::String> {
 
 #[test]
 fn refusals_say_what_mesos_says() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let stranger = agent_id("nope");
     let nowhere = || MachineId {
         hostname: "x".to_string(),
@@ -156,7 +156,7 @@ fn refusals_say_what_mesos_says() {
 
 #[test]
 fn bad_weights_and_quotas_are_refused_in_mesos_words() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let weight = |weight| Request::UpdateWeights {
         weights: vec![WeightConfig {
             role: "r1".to_string(),
@@ -202,7 +202,7 @@ fn bad_weights_and_quotas_are_refused_in_mesos_words() {
 
 #[test]
 fn quota_is_checked_against_capacity_and_use_unless_it_is_forced() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     harness.register(1);
     let large = [quota("web", "cpus:5", "")];
     let why = found_invalid(&mut harness, update(&large, false));
@@ -234,7 +234,7 @@ fn quota_is_checked_against_capacity_and_use_unless_it_is_forced() {
 
 #[test]
 fn an_answer_comes_when_it_is_stored_and_requests_wait_for_each_other() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     harness.prompt = false;
     let set = |cpus: &str| update(&[quota("web", "", cpus)], true);
     assert_eq!(harness.operator(set("cpus:1")), None);
@@ -251,7 +251,7 @@ fn an_answer_comes_when_it_is_stored_and_requests_wait_for_each_other() {
 
 #[test]
 fn offers_are_cut_to_limits_and_leave_what_others_are_sure_to_get() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     harness.register(1);
     harness.subscribe(11, framework_info(None));
     assert_eq!(offered(&mut harness), ["cpus:4;disk:1000;mem:4096"]);
@@ -271,7 +271,7 @@ fn offers_are_cut_to_limits_and_leave_what_others_are_sure_to_get() {
 
 #[test]
 fn with_quota_a_new_leader_waits_for_agents_before_it_offers() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let agents: Vec<AgentId> = (1..=2).map(|from| harness.register(from)).collect();
     assert_eq!(
         harness.operator(update(&[quota("web", "cpus:1", "")], false)),
@@ -288,7 +288,7 @@ fn with_quota_a_new_leader_waits_for_agents_before_it_offers() {
         &Config {
             quota_recovery_agents_percent: 100,
             quota_recovery_timeout: Duration::from_secs(60),
-            ..Config::default()
+            ..Config::of_mesos()
         },
         harness.registry,
         9,
@@ -302,7 +302,7 @@ fn with_quota_a_new_leader_waits_for_agents_before_it_offers() {
 
 #[test]
 fn with_quota_a_new_leader_offers_once_the_last_missing_agent_is_back() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let agents: Vec<AgentId> = (1..=3).map(|from| harness.register(from)).collect();
     assert_eq!(
         harness.operator(update(&[quota("web", "cpus:1", "")], false)),
@@ -319,7 +319,7 @@ fn with_quota_a_new_leader_offers_once_the_last_missing_agent_is_back() {
 
 #[test]
 fn a_drained_agent_is_told_marked_and_stays_so_over_failover() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let id = harness.register(1);
     harness.subscribe(11, framework_info(None));
     assert!(!offered(&mut harness).is_empty());
@@ -356,7 +356,7 @@ fn a_drained_agent_is_told_marked_and_stays_so_over_failover() {
 
 #[test]
 fn an_agent_with_tasks_is_draining_until_they_are_over() {
-    let (mut harness, id, framework_id) = Harness::with_running_task(&Config::default());
+    let (mut harness, id, framework_id) = Harness::with_running_task(&Config::of_mesos());
     assert_eq!(harness.operator(drain(&id, true)), DONE);
     let agent_id = id.clone();
     let refusal = refused(&mut harness, Request::ReactivateAgent { agent_id });
@@ -378,7 +378,7 @@ fn an_agent_with_tasks_is_draining_until_they_are_over() {
 
 #[test]
 fn machines_go_down_with_their_agents_and_come_up_again() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let id = harness.register(1);
     assert_eq!(harness.operator(schedule("HOST")), DONE);
     found_invalid(&mut harness, drain(&id, false));
@@ -427,7 +427,7 @@ fn machines_go_down_with_their_agents_and_come_up_again() {
 
 #[test]
 fn frameworks_are_asked_to_leave_machines_of_the_schedule() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let id = harness.register(1);
     let framework_id = harness.subscribe(11, framework_info(None));
     assert!(!offered(&mut harness).is_empty());
@@ -480,7 +480,7 @@ fn inverse_offers(said: &[Effect]) -> Vec<Arc<crate::model::InverseOffer>> {
 
 #[test]
 fn weights_take_effect_at_once_and_outlive_the_leader() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let weights = vec![WeightConfig {
         role: "web".to_string(),
         weight: 2.5,

@@ -22,7 +22,7 @@ fn revocable(text: &str) -> Resources {
 
 #[test]
 fn estimates_are_offered_to_frameworks_that_accept_them() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     harness.register(1);
     let own = agent_info(None).resources;
     let estimate = |harness: &mut Harness, revocable: Resources| {
@@ -56,7 +56,7 @@ fn estimates_are_offered_to_frameworks_that_accept_them() {
 
 #[test]
 fn revocable_resources_do_not_count_towards_a_limit() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     harness.operator(update(&[quota("web", "", "cpus:3")], false));
     harness.register(1);
     let room = ToMaster::Room {
@@ -75,7 +75,7 @@ fn revocable_resources_do_not_count_towards_a_limit() {
 
 #[test]
 fn a_new_leader_counts_the_memory_of_a_task_with_revocable_cpus() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let agent = harness.register(1);
     let mut harness = harness.fail_over();
     let mut borrower = task("t", &agent);

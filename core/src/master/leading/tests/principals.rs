@@ -38,7 +38,7 @@ fn named(principal: &str, rights: Rights) -> Arc<Subscriber> {
 }
 
 fn cluster() -> Harness {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     secure(&mut harness, Mode::Secure);
     harness.leading.launch_reader = Some(|task, _, user| {
         let named = task
@@ -199,7 +199,7 @@ fn an_id_is_sent_only_after_its_owner_is_stored_and_an_unused_one_is_removed() {
 
 #[test]
 fn a_framework_of_an_open_cluster_is_adopted_while_it_is_secured() {
-    let (mut harness, _, id) = Harness::with_running_task(&Config::default());
+    let (mut harness, _, id) = Harness::with_running_task(&Config::of_mesos());
     let late = harness.subscribe(3, framework_info(None));
     secure(&mut harness, Mode::Securing);
     assert_eq!(

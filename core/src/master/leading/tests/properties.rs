@@ -41,7 +41,7 @@ fn config() -> Config {
         max_completed_frameworks: 2,
         max_completed_tasks_per_framework: 2,
         max_unreachable_tasks_per_framework: 2,
-        ..Config::default()
+        ..Config::of_mesos()
     }
 }
 

@@ -25,7 +25,7 @@ fn ask_all() -> Call {
 
 #[test]
 fn the_answer_is_what_was_told_last_and_not_what_is_newest() {
-    let (mut harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (mut harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     let starting = status("t", &agent, TaskState::Running, Some(2));
     harness.update_with(1, &framework, starting, TaskState::Finished);
     harness.take();
@@ -54,7 +54,7 @@ fn the_answer_is_what_was_told_last_and_not_what_is_newest() {
 
 #[test]
 fn an_unknown_task_is_told_by_what_is_known_of_its_agent() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let here = harness.register(1);
     let silent = harness.register(2);
     let gone = harness.register(3);
@@ -89,7 +89,7 @@ fn an_unknown_task_is_told_by_what_is_known_of_its_agent() {
 
 #[test]
 fn a_task_that_is_gone_stays_gone_when_its_agent_becomes_unreachable() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let agent = harness.register(1);
     harness.subscribe(4, framework_info(None));
     harness.take();
@@ -115,7 +115,7 @@ fn a_task_that_is_gone_stays_gone_when_its_agent_becomes_unreachable() {
 /// The scheduler launched the task through an earlier leader, and the launch was lost.
 #[test]
 fn a_scheduler_that_heard_unreachable_is_told_when_the_agent_returns_without_the_task() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let agent = harness.register(1);
     harness.subscribe(4, framework_info(None));
     harness.wait(Duration::from_secs(75));
@@ -134,7 +134,7 @@ fn a_scheduler_that_heard_unreachable_is_told_when_the_agent_returns_without_the
 /// after a failover.
 #[test]
 fn a_scheduler_that_heard_unreachable_is_told_when_the_agent_is_lost_for_good() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let agent = harness.register(1);
     harness.subscribe(4, framework_info(None));
     harness.wait(Duration::from_secs(75));
@@ -146,7 +146,7 @@ fn a_scheduler_that_heard_unreachable_is_told_when_the_agent_is_lost_for_good() 
 
 #[test]
 fn a_task_that_its_returned_agent_does_not_report_is_not_called_unreachable() {
-    let (mut harness, agent, _) = Harness::with_running_task(&Config::default());
+    let (mut harness, agent, _) = Harness::with_running_task(&Config::of_mesos());
     harness.wait(Duration::from_secs(75));
     assert!(harness.registry.unreachable().contains_key(&agent));
     let report = reregistration(agent.as_str(), 1, [].into());
@@ -159,7 +159,7 @@ fn a_task_that_its_returned_agent_does_not_report_is_not_called_unreachable() {
 
 #[test]
 fn a_framework_without_partition_awareness_hears_lost_for_all_of_them() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let here = harness.register(1);
     let mut info = framework_info(None);
     info.capabilities.partition_aware = false;
@@ -171,7 +171,7 @@ fn a_framework_without_partition_awareness_hears_lost_for_all_of_them() {
 
 #[test]
 fn nobody_is_answered_while_agents_are_missing() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let back = harness.register(1);
     let missing = harness.register(2);
     let mut next = harness.fail_over();
@@ -210,7 +210,7 @@ fn nobody_is_answered_while_agents_are_missing() {
 
 #[test]
 fn nobody_is_answered_while_an_agent_is_being_marked() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let agent = harness.register(1);
     harness.subscribe(4, framework_info(None));
     harness.prompt = false;
@@ -227,7 +227,7 @@ fn nobody_is_answered_while_an_agent_is_being_marked() {
 
 #[test]
 fn all_tasks_are_told_in_implicit_reconciliation() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let agent = harness.register(1);
     harness.subscribe(2, framework_info(None));
     let offer = harness.offers()[0].id.clone();
@@ -240,7 +240,7 @@ fn all_tasks_are_told_in_implicit_reconciliation() {
 
 #[test]
 fn all_tasks_are_told_of_agents_that_come_back_after_the_question() {
-    let (harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     let mut next = harness.fail_over();
     next.subscribe(4, framework_info(Some(framework.as_str())));
     next.call(4, ask_all());
@@ -258,7 +258,7 @@ fn all_tasks_are_told_of_agents_that_come_back_after_the_question() {
 
 #[test]
 fn an_end_that_nobody_acknowledges_is_forgotten_once_its_scheduler_is_told() {
-    let (mut harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (mut harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     harness.disconnect(2);
     let mut unknown = status("t", &agent, TaskState::Dropped, None);
     unknown.update_id = None;
@@ -273,7 +273,7 @@ fn an_end_that_nobody_acknowledges_is_forgotten_once_its_scheduler_is_told() {
 
 #[test]
 fn an_end_that_its_agent_has_yet_to_tell_is_no_answer_while_it_is_away() {
-    let (mut harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (mut harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     let starting = status("t", &agent, TaskState::Running, Some(2));
     harness.update_with(1, &framework, starting, TaskState::Finished);
     harness.wait(Duration::from_secs(90));
@@ -286,7 +286,7 @@ fn an_end_that_its_agent_has_yet_to_tell_is_no_answer_while_it_is_away() {
 
 #[test]
 fn a_new_leader_has_the_addresses_and_the_health_of_tasks() {
-    let (harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     let mut next = harness.fail_over();
     let mut known = status("t", &agent, TaskState::Running, Some(1));
     known.healthy = Some(true);
@@ -313,7 +313,7 @@ fn a_new_leader_tells_how_a_command_ended_before_the_update_arrives() {
         Some(MaxCompletionTimeReached),
         Some(ExecutorTerminated),
     ] {
-        let (harness, agent, framework) = Harness::with_running_task(&Config::default());
+        let (harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
         let mut harness = harness.fail_over();
         let mut failed = status("t", &agent, TaskState::Failed, Some(2));
         failed.reason = own;

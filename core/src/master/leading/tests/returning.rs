@@ -38,7 +38,7 @@ fn missing(said: &[Effect]) -> Vec<(FrameworkId, crate::ids::TaskId)> {
 
 #[test]
 fn a_new_leader_learns_tasks_and_frameworks_from_agents() {
-    let (harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     let mut next = harness.fail_over();
     back(&mut next, 5, &agent, [running(&framework, &agent)].into());
     assert_eq!(next.used(&agent), resources("cpus:1;mem:128"));
@@ -60,7 +60,7 @@ fn a_new_leader_learns_tasks_and_frameworks_from_agents() {
 
 #[test]
 fn what_only_an_old_report_named_is_over_and_nobody_is_told_again() {
-    let (harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     let mut next = harness.fail_over();
     // This report is outdated: under another leader, the task ended and its end was acknowledged.
     back(&mut next, 5, &agent, [running(&framework, &agent)].into());
@@ -79,7 +79,7 @@ fn what_only_an_old_report_named_is_over_and_nobody_is_told_again() {
 
 #[test]
 fn a_framework_known_from_agents_only_may_take_as_long_to_return_as_an_agent() {
-    let config = Config::default();
+    let config = Config::of_mesos();
     let (harness, agent, framework) = Harness::with_running_task(&config);
     let mut next = harness.fail_over();
     back(&mut next, 5, &agent, [running(&framework, &agent)].into());
@@ -93,7 +93,7 @@ fn a_framework_known_from_agents_only_may_take_as_long_to_return_as_an_agent() {
 
 #[test]
 fn an_update_that_waits_at_the_agent_is_the_answer_until_it_is_acknowledged() {
-    let (harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     let mut next = harness.fail_over();
     let mut task = running(&framework, &agent);
     task.unacknowledged = Some(update_id(8));
@@ -116,7 +116,7 @@ fn an_update_that_waits_at_the_agent_is_the_answer_until_it_is_acknowledged() {
 #[test]
 fn tasks_return_from_a_partition_and_their_framework_is_told() {
     for aware in [true, false] {
-        let mut harness = Harness::new(&Config::default());
+        let mut harness = Harness::new(&Config::of_mesos());
         let agent = harness.register(1);
         let mut info = framework_info(None);
         info.capabilities.partition_aware = aware;
@@ -141,7 +141,7 @@ fn tasks_return_from_a_partition_and_their_framework_is_told() {
 
 #[test]
 fn an_end_during_a_partition_is_told_by_the_agent_itself() {
-    let (mut harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (mut harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     harness.wait(Duration::from_secs(90));
     harness.take();
     let mut task = running(&framework, &agent);
@@ -157,7 +157,7 @@ fn an_end_during_a_partition_is_told_by_the_agent_itself() {
 
 #[test]
 fn a_task_that_ended_after_it_was_called_lost_is_lost_no_more() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let agent = harness.register(1);
     let mut info = framework_info(None);
     info.capabilities.partition_aware = false;
@@ -186,7 +186,7 @@ fn a_task_that_ended_after_it_was_called_lost_is_lost_no_more() {
 
 #[test]
 fn an_end_that_was_told_stays_the_answer_while_its_agent_is_away() {
-    let (mut harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (mut harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     let finished = status("t", &agent, TaskState::Finished, Some(7));
     harness.update(1, &framework, finished);
     harness.wait(Duration::from_secs(90));
@@ -199,7 +199,7 @@ fn an_end_that_was_told_stays_the_answer_while_its_agent_is_away() {
 
 #[test]
 fn a_launch_on_its_way_is_the_agents_to_decide() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let agent = harness.register(1);
     let framework = harness.subscribe(2, framework_info(None));
     let offer = harness.offers()[0].id.clone();
@@ -220,7 +220,7 @@ fn a_launch_on_its_way_is_the_agents_to_decide() {
 
 #[test]
 fn a_task_that_was_out_of_sight_and_is_missing_waits_for_its_agents_word() {
-    let (mut harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (mut harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     harness.wait(Duration::from_secs(90));
     harness.take();
     back(&mut harness, 3, &agent, [].into());
@@ -235,7 +235,7 @@ fn a_task_that_was_out_of_sight_and_is_missing_waits_for_its_agents_word() {
 
 #[test]
 fn a_task_tried_again_elsewhere_runs_once() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let first = harness.register(1);
     let mut info = framework_info(None);
     info.capabilities.partition_aware = false;
@@ -275,7 +275,7 @@ fn a_task_tried_again_elsewhere_runs_once() {
 
 #[test]
 fn an_unreachable_tasks_id_is_not_used_again_by_who_understands_partitions() {
-    let (mut harness, _, _) = Harness::with_running_task(&Config::default());
+    let (mut harness, _, _) = Harness::with_running_task(&Config::of_mesos());
     harness.wait(Duration::from_secs(90));
     let second = harness.register(3);
     let offer = harness.offers()[0].id.clone();
@@ -285,7 +285,7 @@ fn an_unreachable_tasks_id_is_not_used_again_by_who_understands_partitions() {
 
 #[test]
 fn an_agent_that_returns_with_an_ended_framework_is_told_so() {
-    let (mut harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (mut harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     harness.disconnect(1);
     harness.call(2, Call::Teardown);
     harness.take();
@@ -305,7 +305,7 @@ fn an_agent_that_returns_with_an_ended_framework_is_told_so() {
 
 #[test]
 fn an_end_that_was_acknowledged_does_not_come_back_with_an_old_report() {
-    let (mut harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (mut harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     let finished = status("t", &agent, TaskState::Finished, Some(7));
     harness.update(1, &framework, finished);
     harness.acknowledge(2, &agent, "t", 7);
@@ -322,7 +322,7 @@ fn an_end_that_was_acknowledged_does_not_come_back_with_an_old_report() {
 /// it, the leader must not report the task as gone or unknown.
 #[test]
 fn an_end_that_no_scheduler_was_told_of_returns_with_its_agent() {
-    let (mut harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (mut harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     let healthy = status("t", &agent, TaskState::Running, Some(2));
     harness.update_with(1, &framework, healthy, TaskState::Finished);
     harness.wait(Duration::from_secs(90));
@@ -339,7 +339,7 @@ fn an_end_that_no_scheduler_was_told_of_returns_with_its_agent() {
 
 #[test]
 fn a_report_that_cannot_be_is_passed_over() {
-    let (harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     let mut next = harness.fail_over();
     let elsewhere = running(&framework, &super::harness::agent_id("other"));
     let mut unknown = running(&framework, &agent);
@@ -355,7 +355,7 @@ fn a_report_that_cannot_be_is_passed_over() {
 
 #[test]
 fn more_than_an_agent_has_is_taken_as_it_is() {
-    let (harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     let mut next = harness.fail_over();
     let reports = ["a", "b"].map(|name| {
         let mut task = task(name, &agent);
@@ -375,7 +375,7 @@ fn more_than_an_agent_has_is_taken_as_it_is() {
 
 #[test]
 fn executors_are_what_the_agent_says_unless_their_launch_is_on_its_way() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let agent = harness.register(1);
     let framework = harness.subscribe(2, framework_info(None));
     let executor = |name: &str| ExecutorInfo {
@@ -416,7 +416,7 @@ fn executors_are_what_the_agent_says_unless_their_launch_is_on_its_way() {
 
 #[test]
 fn a_framework_described_again_meanwhile_is_told_to_the_agent() {
-    let (mut harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (mut harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     harness.disconnect(1);
     let mut info = framework_info(Some(framework.as_str()));
     info.failover_timeout = Duration::from_secs(1_000);
@@ -434,7 +434,7 @@ fn a_framework_described_again_meanwhile_is_told_to_the_agent() {
 
 #[test]
 fn an_agent_without_an_id_cannot_return_nor_one_with_an_id_register() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let report = Reregistration {
         info: Arc::new(agent_info(None)),
         run: AgentRun(1),
@@ -470,7 +470,7 @@ fn an_agent_without_an_id_cannot_return_nor_one_with_an_id_register() {
 
 #[test]
 fn what_an_agent_was_given_before_it_knew_its_id_is_over() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let agent = harness.register(1);
     let framework = harness.subscribe(2, framework_info(None));
     let offer = harness.offers()[0].id.clone();

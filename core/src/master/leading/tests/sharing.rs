@@ -47,7 +47,7 @@ fn assert_shared(tasks: &[TaskPart]) {
 
 #[test]
 fn launched_and_reported_tasks_share_equal_parts() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let agent = harness.register(1);
     let framework = harness.subscribe(2, framework_info(None));
     let offer = harness.offers().remove(0);

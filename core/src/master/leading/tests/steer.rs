@@ -70,7 +70,7 @@ fn kills(harness: &mut Harness) -> usize {
 
 #[test]
 fn an_operator_kills_a_task() {
-    let (mut harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (mut harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     let stranger = framework_id("nope");
     assert!(matches!(
         harness.operator(kill(&stranger, "t")),
@@ -99,7 +99,7 @@ fn an_operator_kills_a_task() {
 
 #[test]
 fn a_kill_waits_for_an_agent_that_is_disconnected_but_not_for_one_that_is_unreachable() {
-    let (mut harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (mut harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     harness.disconnect(1);
     assert_eq!(harness.operator(kill(&framework, "t")), DONE);
     assert_eq!(kills(&mut harness), 0);
@@ -201,7 +201,7 @@ fn an_operator_removes_filters() {
 
 #[test]
 fn a_framework_whose_scheduler_is_away_waits_for_it() {
-    let (mut harness, _, framework) = Harness::with_running_task(&Config::default());
+    let (mut harness, _, framework) = Harness::with_running_task(&Config::of_mesos());
     harness.disconnect(2);
     harness.wait(Duration::from_secs(1));
     let (code, text) = why(&harness, &waiting(&framework, None));
@@ -212,7 +212,7 @@ fn a_framework_whose_scheduler_is_away_waits_for_it() {
 
 #[test]
 fn a_new_leader_waits_for_agents_if_there_are_quotas() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     harness.register(1);
     harness.register(3);
     let configs = [quota("web", "cpus:1", "cpus:2")];

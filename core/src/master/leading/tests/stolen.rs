@@ -84,7 +84,7 @@ pub(super) fn returns(harness: &mut Harness, from: u64, report: Reregistration) 
 /// Sets up a secure cluster with an honest agent that runs the task `t`, an agent on a stolen host,
 /// and a framework on connection 3. Returns the harness and their ids, in this order.
 fn cluster() -> (Harness, AgentId, AgentId, FrameworkId) {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     secure(&mut harness, Mode::Secure);
     let honest = register(&mut harness, 1);
     let framework = harness.subscribe(3, framework_info(None));
@@ -191,7 +191,7 @@ fn a_revoked_host_and_an_agent_without_a_certificate_are_refused() {
 
 #[test]
 fn the_agents_of_a_running_cluster_are_adopted_once() {
-    let (mut harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (mut harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     secure(&mut harness, Mode::Securing);
     for (from, host, is_accepted) in [(5, Some(1), true), (6, None, true), (7, Some(2), false)] {
         let report = report_of(host, &agent, running(&framework, &agent));

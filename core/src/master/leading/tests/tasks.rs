@@ -46,7 +46,7 @@ fn update_of(status: crate::model::TaskStatus) -> Event {
 
 #[test]
 fn an_update_goes_to_the_scheduler_and_its_acknowledgement_back() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let agent = harness.register(1);
     let framework = harness.subscribe(2, framework_info(None));
     let offer = harness.offers()[0].id.clone();
@@ -70,7 +70,7 @@ fn an_update_goes_to_the_scheduler_and_its_acknowledgement_back() {
 
 #[test]
 fn resources_are_free_at_the_end_and_the_record_goes_at_its_acknowledgement() {
-    let (mut harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (mut harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     // The agent sends its oldest unacknowledged update, `Running`. The message also carries the
     // task's latest state, `Finished`, so the task's resources are freed.
     let running = status("t", &agent, TaskState::Running, Some(2));
@@ -91,7 +91,7 @@ fn resources_are_free_at_the_end_and_the_record_goes_at_its_acknowledgement() {
 
 #[test]
 fn an_update_that_is_sent_again_after_its_record_went_is_acknowledged_again() {
-    let (mut harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (mut harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     let finished = status("t", &agent, TaskState::Finished, Some(3));
     harness.update(1, &framework, finished.clone());
     harness.acknowledge(2, &agent, "t", 3);
@@ -108,7 +108,7 @@ fn an_update_that_is_sent_again_after_its_record_went_is_acknowledged_again() {
 
 #[test]
 fn what_is_over_stays_over() {
-    let (mut harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (mut harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     let finished = status("t", &agent, TaskState::Finished, Some(3));
     harness.update(1, &framework, finished);
     harness.take();
@@ -125,7 +125,7 @@ fn what_is_over_stays_over() {
 
 #[test]
 fn a_kill_is_never_undone_by_a_late_word() {
-    let (mut harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (mut harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     let killing = status("t", &agent, TaskState::Killing, Some(3));
     harness.update(1, &framework, killing);
     let running = status("t", &agent, TaskState::Running, Some(4));
@@ -137,7 +137,7 @@ fn a_kill_is_never_undone_by_a_late_word() {
 
 #[test]
 fn states_that_only_a_master_gives_are_not_taken_from_agents() {
-    let (mut harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (mut harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     for state in [
         TaskState::Unknown,
         TaskState::Unreachable,
@@ -153,7 +153,7 @@ fn states_that_only_a_master_gives_are_not_taken_from_agents() {
 
 #[test]
 fn an_update_waits_at_its_agent_while_the_scheduler_is_away() {
-    let (mut harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (mut harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     harness.disconnect(2);
     harness.take();
     let finished = status("t", &agent, TaskState::Finished, Some(3));
@@ -169,7 +169,7 @@ fn an_update_waits_at_its_agent_while_the_scheduler_is_away() {
 
 #[test]
 fn updates_of_an_ended_framework_are_not_sent_for_ever() {
-    let (mut harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (mut harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     harness.call(2, Call::Teardown);
     harness.take();
     let finished = status("t", &agent, TaskState::Finished, Some(3));
@@ -181,7 +181,7 @@ fn updates_of_an_ended_framework_are_not_sent_for_ever() {
 
 #[test]
 fn an_update_of_a_framework_that_nobody_knows_is_ignored() {
-    let (mut harness, agent, _) = Harness::with_running_task(&Config::default());
+    let (mut harness, agent, _) = Harness::with_running_task(&Config::of_mesos());
     let finished = status("t", &agent, TaskState::Finished, Some(3));
     harness.update(1, &framework_id("other"), finished);
     assert_eq!(harness.take(), []);
@@ -189,7 +189,7 @@ fn an_update_of_a_framework_that_nobody_knows_is_ignored() {
 
 #[test]
 fn a_kill_goes_to_the_agent_and_again_when_that_returns() {
-    let (mut harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (mut harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     harness.call(2, kill(None));
     assert_eq!(harness.take(), [to_agent(1, killed(&framework))]);
     harness.call(2, kill(Some(&super::harness::agent_id("other"))));
@@ -215,7 +215,7 @@ fn a_kill_goes_to_the_agent_and_again_when_that_returns() {
 
 #[test]
 fn the_kill_of_a_task_that_is_not_there_is_answered_as_a_question() {
-    let (mut harness, agent, _) = Harness::with_running_task(&Config::default());
+    let (mut harness, agent, _) = Harness::with_running_task(&Config::of_mesos());
     let unknown = |agent: Option<&AgentId>| Call::Kill {
         task_id: task_id("never"),
         agent_id: agent.cloned(),
@@ -234,7 +234,7 @@ fn the_kill_of_a_task_that_is_not_there_is_answered_as_a_question() {
 #[test]
 fn tasks_of_an_unreachable_agent_are_told_in_the_frameworks_own_words() {
     for (aware, expected) in [(true, TaskState::Unreachable), (false, TaskState::Lost)] {
-        let mut harness = Harness::new(&Config::default());
+        let mut harness = Harness::new(&Config::of_mesos());
         let agent = harness.register(1);
         let mut info = framework_info(None);
         info.capabilities.partition_aware = aware;
@@ -264,7 +264,7 @@ fn tasks_of_an_unreachable_agent_are_told_in_the_frameworks_own_words() {
 
 #[test]
 fn every_word_on_a_short_task_is_told_to_those_who_watch() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let agent = harness.register(1);
     let framework = harness.subscribe(2, framework_info(None));
     let offer = harness.offers()[0].id.clone();
@@ -285,7 +285,7 @@ fn every_word_on_a_short_task_is_told_to_those_who_watch() {
 
 #[test]
 fn a_task_of_an_agent_that_is_gone_is_gone() {
-    let (mut harness, agent, _) = Harness::with_running_task(&Config::default());
+    let (mut harness, agent, _) = Harness::with_running_task(&Config::of_mesos());
     harness.mark_gone(&agent).unwrap();
     let said = harness.take();
     assert_eq!(told_states(&said), [TaskState::GoneByOperator]);
@@ -294,7 +294,7 @@ fn a_task_of_an_agent_that_is_gone_is_gone() {
 
 #[test]
 fn a_task_that_was_out_of_sight_is_gone_with_its_agent() {
-    let (mut harness, agent, _) = Harness::with_running_task(&Config::default());
+    let (mut harness, agent, _) = Harness::with_running_task(&Config::of_mesos());
     harness.wait(Duration::from_secs(90));
     harness.mark_gone(&agent).unwrap();
     let expected = [TaskState::Unreachable, TaskState::GoneByOperator];
@@ -304,7 +304,7 @@ fn a_task_that_was_out_of_sight_is_gone_with_its_agent() {
 
 #[test]
 fn tasks_of_an_agent_that_says_farewell_are_gone() {
-    let (mut harness, _, _) = Harness::with_running_task(&Config::default());
+    let (mut harness, _, _) = Harness::with_running_task(&Config::of_mesos());
     harness.agent(1, ToMaster::Unregister);
     assert_eq!(told_states(&harness.take()), [TaskState::Gone]);
 }
@@ -313,7 +313,7 @@ fn tasks_of_an_agent_that_says_farewell_are_gone() {
 fn an_end_that_its_agent_cannot_tell_any_more_is_told_for_it() {
     // The agent unregisters before it has sent the task's terminal update: an earlier update was
     // not acknowledged yet. So the master reports the task's end itself.
-    let (mut harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (mut harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     let killing = status("t", &agent, TaskState::Killing, Some(2));
     harness.update_with(1, &framework, killing, TaskState::Killed);
     assert_eq!(told_states(&harness.take()), [TaskState::Killing]);
@@ -324,7 +324,7 @@ fn an_end_that_its_agent_cannot_tell_any_more_is_told_for_it() {
 
 #[test]
 fn words_of_an_agent_that_is_not_registered_count_for_nothing() {
-    let (mut harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (mut harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     let finished = status("t", &agent, TaskState::Finished, Some(3));
     harness.update(9, &framework, finished);
     let not_registered = ToAgent::Ping { registered: false };
@@ -343,7 +343,7 @@ fn ended_tasks_are_kept_up_to_a_bound() {
     let config = Config {
         max_completed_tasks_per_framework: 2,
         max_unreachable_tasks_per_framework: 1,
-        ..Config::default()
+        ..Config::of_mesos()
     };
     let mut harness = Harness::new(&config);
     let agent = harness.register(1);
@@ -363,7 +363,7 @@ fn ended_tasks_are_kept_up_to_a_bound() {
 
 #[test]
 fn an_agents_end_without_an_acknowledgement_leaves_no_record() {
-    let (mut harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (mut harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     let dropped = status("t", &agent, TaskState::Dropped, None);
     harness.update(1, &framework, dropped);
     assert_eq!(told_states(&harness.take()), [TaskState::Dropped]);
@@ -377,7 +377,7 @@ fn an_agents_end_without_an_acknowledgement_leaves_no_record() {
 
 #[test]
 fn messages_pass_unread_between_schedulers_and_executors() {
-    let (mut harness, agent, framework) = Harness::with_running_task(&Config::default());
+    let (mut harness, agent, framework) = Harness::with_running_task(&Config::of_mesos());
     let executor_id = ExecutorId::new("e").unwrap();
     let data: Arc<[u8]> = Arc::from([1, 2, 3]);
     harness.call(

@@ -16,7 +16,7 @@ fn quick() -> Config {
         agent_ping_timeout: Duration::from_secs(3),
         agent_failover_timeout: Some(Duration::from_secs(15)),
         mass_failure_timeout: Some(Duration::from_secs(600)),
-        ..Config::default()
+        ..Config::of_mesos()
     }
 }
 
@@ -130,7 +130,7 @@ fn most_agents_that_fall_silent_are_kept_only_with_a_mass_failure_timeout() {
     assert_eq!(pass(&mut harness, 1, 1), 3);
     assert_eq!(harness.leading.agent_wait(), None);
 
-    let (mut harness, _) = four_agents(&Config::default());
+    let (mut harness, _) = four_agents(&Config::of_mesos());
     assert_eq!(pass(&mut harness, 75, 1), 3);
 }
 

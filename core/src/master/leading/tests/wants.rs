@@ -48,7 +48,7 @@ fn wants(info: &FrameworkInfo, hostname: &str) -> FrameworkInfo {
 
 #[test]
 fn a_framework_is_offered_the_agents_that_it_wants() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     add_agent(&mut harness, 1, "red");
     add_agent(&mut harness, 2, "blue");
     let mut plain = framework_info(None);

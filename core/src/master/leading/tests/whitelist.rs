@@ -12,7 +12,7 @@ fn list(harness: &mut Harness, host: &str) {
 
 #[test]
 fn an_unlisted_agent_is_not_offered_and_keeps_its_tasks() {
-    let (mut harness, _, framework) = Harness::with_running_task(&Config::default());
+    let (mut harness, _, framework) = Harness::with_running_task(&Config::of_mesos());
     harness.wait(core::time::Duration::from_secs(10));
     assert!(!offered(&mut harness).is_empty());
     list(&mut harness, "host2");

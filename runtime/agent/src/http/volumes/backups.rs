@@ -138,10 +138,8 @@ async fn find(agent: &AgentHttp, id: &BackupId) -> Result<Option<Stored>, Respon
     on_disk(agent, Promises::default(), move |store| store.get(&id)).await
 }
 
-async fn list(State(agent): State<AgentHttp>, caller: Caller, asked: Parameters) -> Answered {
-    let promises = agent
-        .promises(&[], asked.get("strict") == Some("true"))
-        .await;
+async fn list(State(agent): State<AgentHttp>, caller: Caller) -> Answered {
+    let promises = agent.promises(&[]).await;
     let (mut backups, free_bytes) = on_disk(&agent, promises, BackupStore::list).await?;
     backups.retain(|one| match app_of_key(&one.label.volume) {
         Some(app) => caller.may(Action::ViewContainers, &Object::app(&app)),
@@ -232,9 +230,6 @@ struct Order {
     wait_seconds: u32,
     #[serde(default)]
     has_command: bool,
-    /// Whether the backup must leave the volumes of this agent their unused space.
-    #[serde(default)]
-    is_strict: bool,
 }
 
 /// Responds with 502 if the other agent is at fault.
@@ -274,7 +269,7 @@ async fn fetch(
     let mut archive = redemption.send().await?;
     let (sender, chunks) = mpsc::channel(CHUNKS_MAX);
     let work_dir = agent.work_dir.clone();
-    let promises = agent.promises(&[], order.is_strict).await;
+    let promises = agent.promises(&[]).await;
     let stored = on_thread(move || {
         let _permit = permit;
         let store = BackupStore::new(work_dir.root(), &promises);

@@ -27,16 +27,15 @@ static COMMANDS: Semaphore = Semaphore::const_new(COMMANDS_MAX);
 /// How often the free disk space is checked while a command runs.
 const SPACE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Wraps a backup's command, so that a failure in the middle of it fails the backup. With
-/// `is_strict`, so does one in a pipeline. Debian 12's `sh` lacks `pipefail`, so a pipeline runs in
-/// Bash there.
-fn script(command: &str, is_backup: bool, is_strict: bool) -> String {
+/// Wraps a backup's command, so that a failure in the middle of it fails the backup. So does one in
+/// a pipeline. Debian 12's `sh` lacks `pipefail`, so a pipeline runs in Bash there.
+fn script(command: &str, is_backup: bool) -> String {
     let mut script =
         format!("set -e\nexport TEPUI_BACKUP_DIR=\"${{MESOS_SANDBOX:?}}/{DUMP_DIRECTORY}\"\n");
     if is_backup {
         script.push_str("mkdir -m 700 \"$TEPUI_BACKUP_DIR\"\n");
     }
-    if is_strict && command.contains('|') {
+    if command.contains('|') {
         let quoted = command.replace('\'', "'\\''");
         script.push_str(&format!(
             "if (set -o pipefail) 2>/dev/null; then set -o pipefail\n\
@@ -177,7 +176,6 @@ pub(super) fn failed(why: String) -> Response {
 pub(super) struct Ordered {
     command: TaskCommand,
     limit: Duration,
-    is_strict: bool,
 }
 
 impl Ordered {
@@ -189,16 +187,11 @@ impl Ordered {
     ) -> Result<Ordered, Response> {
         let task_id = TaskId::new(&ordered.task_id)
             .map_err(|why| text(StatusCode::BAD_REQUEST, why.to_string()))?;
-        let is_strict = ordered.is_strict || !is_backup;
-        let script = script(&ordered.text, is_backup, is_strict);
+        let script = script(&ordered.text, is_backup);
         let command = TaskCommand::authorize(agent, caller, &task_id, script)
             .map_err(|refusal| text(StatusCode::CONFLICT, refusal.text))?;
         let limit = Duration::from_secs(ordered.timeout_seconds.into());
-        Ok(Ordered {
-            command,
-            limit,
-            is_strict,
-        })
+        Ok(Ordered { command, limit })
     }
 
     /// Runs the command, which is killed if this future is dropped. `dump` is kept until the
@@ -211,17 +204,13 @@ impl Ordered {
     ) -> Result<Option<DumpGuard>, Response> {
         let (_connected, closed) = oneshot::channel::<()>();
         let agent = agent.clone();
-        let Ordered {
-            command,
-            limit,
-            is_strict,
-        } = self;
+        let Ordered { command, limit } = self;
         let running = tepui_spawn::spawn(async move {
             let abort = async {
                 tokio::select! {
                     _ = closed => String::from("the connection has closed"),
                     () = sleep(limit) => format!("it ran for more than {} s", limit.as_secs()),
-                    why = until_disk_is_full(&agent, &own, is_strict) => why,
+                    why = until_disk_is_full(&agent, &own) => why,
                 }
             };
             command.run(&agent, abort).await.map(|()| dump)
@@ -232,11 +221,11 @@ impl Ordered {
 
 /// The space of the volumes with the ids `own` does not count as promised. Otherwise a volume that
 /// was given most of its disk could never be backed up.
-async fn until_disk_is_full(agent: &AgentHttp, own: &[String], is_strict: bool) -> String {
+async fn until_disk_is_full(agent: &AgentHttp, own: &[String]) -> String {
     loop {
         sleep(SPACE_INTERVAL).await;
         let work_dir = agent.work_dir.clone();
-        let promises = agent.promises(own, is_strict).await;
+        let promises = agent.promises(own).await;
         if let Ok(Err(why)) = on_thread(move || Dump::check_space(&work_dir, &promises)).await {
             return why.to_string();
         }
@@ -248,11 +237,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failure_anywhere_in_a_pipeline_fails_only_a_strict_command() {
-        let succeeds = |command: &str, is_strict| {
+    fn a_failure_anywhere_in_a_pipeline_fails_the_command() {
+        let succeeds = |command: &str| {
             let sandbox = tempfile::tempdir().unwrap();
             let mut shell = std::process::Command::new("sh");
-            shell.args(["-c", &script(command, true, is_strict)]);
+            shell.args(["-c", &script(command, true)]);
             shell
                 .env("MESOS_SANDBOX", sandbox.path())
                 .status()
@@ -260,11 +249,9 @@ mod tests {
                 .success()
         };
         let failing = "dump() { return 1; }\ndump | gzip >$TEPUI_BACKUP_DIR/dump.gz";
-        assert!(!succeeds(failing, true));
-        assert!(succeeds(failing, false));
+        assert!(!succeeds(failing));
         assert!(succeeds(
-            "test \"$(echo 'a\\tb' | tr -d ab | wc -c)\" -gt 1 || false",
-            true
+            "test \"$(echo 'a\\tb' | tr -d ab | wc -c)\" -gt 1 || false"
         ));
     }
 }

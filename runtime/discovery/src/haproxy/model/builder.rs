@@ -275,7 +275,7 @@ impl Builder<'_> {
             target,
             http2: false,
             strip_prefix: None,
-            real_ip: app.routing.replaces_real_ip,
+            real_ip: true,
             response_seconds: app.routing.response_timeout.map(seconds),
             idle_seconds: app.routing.idle_timeout.map(seconds),
             instances_min: app.instances_min,

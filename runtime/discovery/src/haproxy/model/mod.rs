@@ -158,7 +158,7 @@ pub struct Service {
     pub http2: bool,
     /// The path to remove from the start of each request's path.
     strip_prefix: Option<String>,
-    /// Whether `X-Real-IP` is always replaced on a published route.
+    /// Always true. Operators' templates may test it.
     real_ip: bool,
     response_seconds: Option<u64>,
     idle_seconds: Option<u64>,

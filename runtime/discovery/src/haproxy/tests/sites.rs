@@ -88,30 +88,22 @@ async fn only_a_trusted_proxy_can_name_another_client() {
         "Forwarded",
     ];
     let forged = forged.map(|name| format!("{name}: 192.0.2.1\r\n")).concat();
-    let mut web = shop(&[domain("shop.example", None)], String::new()).await;
-    for (replaces_real_ip, has_proxy) in
-        [(false, false), (true, false), (false, true), (true, true)]
-    {
+    let web = shop(&[domain("shop.example", None)], String::new()).await;
+    for has_proxy in [false, true] {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("cfg");
-        web.routing.replaces_real_ip = replaces_real_ip;
         let trust = |settings: &mut Settings| {
             if has_proxy {
                 settings.trusted_proxies.push(String::from("127.0.0.2"));
             }
         };
-        let Some((_balancer, port)) = start_with(&path, &[web.clone()], trust).await else {
+        let Some((_balancer, port)) = start_with(&path, std::slice::from_ref(&web), trust).await
+        else {
             return;
         };
         let direct = ask("127.0.0.1", port, "shop.example/", &forged).await;
-        if replaces_real_ip || has_proxy {
-            assert!(direct.contains("x-real-ip: 127.0.0.1\r\n"), "{direct}");
-            assert!(!direct.contains("192.0.2.1"), "{direct}");
-        } else {
-            // The header may come from a proxy that an older cluster has not declared.
-            assert!(direct.contains("x-real-ip: 192.0.2.1\r\n"), "{direct}");
-            assert!(!direct.contains("x_forwarded_for"), "{direct}");
-        }
+        assert!(direct.contains("x-real-ip: 127.0.0.1\r\n"), "{direct}");
+        assert!(!direct.contains("192.0.2.1"), "{direct}");
         if has_proxy {
             let chain = "X-Forwarded-For: 192.0.2.1, 192.0.2.7\r\n";
             let proxied = ask("127.0.0.2", port, "shop.example/", chain).await;
@@ -123,8 +115,7 @@ async fn only_a_trusted_proxy_can_name_another_client() {
                 &(forged.clone() + chain),
             )
             .await;
-            let is_replaced = both.contains("x-real-ip: 192.0.2.7\r\n");
-            assert_eq!(is_replaced, replaces_real_ip, "{both}");
+            assert!(both.contains("x-real-ip: 192.0.2.7\r\n"), "{both}");
         }
     }
 }

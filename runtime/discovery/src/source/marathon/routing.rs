@@ -20,7 +20,6 @@ pub struct ListedRouting {
     idle_seconds: Option<f64>,
     drain_seconds: Option<f64>,
     closed_ports: BTreeSet<u16>,
-    real_ip: bool,
 }
 
 #[derive(Default, Deserialize)]
@@ -85,7 +84,6 @@ impl ListedRouting {
             idle_timeout: duration(self.idle_seconds),
             drain_timeout: duration(self.drain_seconds),
             closed_ports: self.closed_ports.clone(),
-            replaces_real_ip: self.real_ip,
         }
     }
 }

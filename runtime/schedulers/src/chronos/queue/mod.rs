@@ -130,7 +130,7 @@ async fn submit(api: &Api, body: Bytes, is_dry_run: bool) -> Result<Response, Re
     checked?;
     api.check_mounts(&posted.job).await?;
     changes::check_newest_settings(api, [&*posted.job])?;
-    let submission = posted.submission(owner(&api.caller, &posted)?, defaults.release);
+    let submission = posted.submission(owner(&api.caller, &posted)?);
     submission.validate()?;
     warn_of_missing_secrets(api, &submission, &hints).await?;
     if is_dry_run {

@@ -24,8 +24,8 @@ pub struct Posted {
 }
 
 impl Posted {
-    pub fn submission(&self, owner: &str, release: tepui_workload::Defaults) -> Submission {
-        let template = self.job.template(release);
+    pub fn submission(&self, owner: &str) -> Submission {
+        let template = self.job.template();
         Submission {
             key: self.key.clone(),
             array: self.array.clone(),
@@ -63,7 +63,7 @@ pub fn posted(body: Value, defaults: &Defaults, hints: &Hints) -> Result<Posted,
     let job = read::post(&definition, defaults, now())?.job;
     job.validate()?;
     refuse_settings_of_jobs(&job)?;
-    hints.collect(|hints| read::add_hints(&definition, &job, defaults, hints));
+    hints.collect(|hints| read::add_hints(&definition, &job, hints));
     // For Chronos' clients, the reader drops invalid secrets, and gives only a hint.
     if job.secrets.is_empty() && refers_to_secrets(&definition) {
         let why = hints.list().join(" ");

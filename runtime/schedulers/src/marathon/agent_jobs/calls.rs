@@ -29,9 +29,6 @@ const ANSWER_BYTES_MAX: usize = 16 << 20;
 pub struct Caller {
     /// The framework's name, which marks this scheduler's backups on the agents.
     pub name: Arc<str>,
-    /// Whether agents apply the rules of 0.4.0 to its backups: they leave volumes their unused
-    /// space, and fail a command if any part of a pipeline fails.
-    pub is_strict: bool,
 }
 
 /// `master` is the leader's address.
@@ -112,7 +109,7 @@ impl Caller {
             task_id: command.task_id.to_string(),
             text: command.text.clone(),
             timeout_seconds: u32::try_from(command.timeout.as_secs()).unwrap_or(u32::MAX),
-            is_strict: self.is_strict,
+            is_strict: true,
         }
     }
 }
@@ -127,7 +124,8 @@ fn encode(request: &AgentRequest, scheduler: &Caller) -> (Method, String, Value)
     let fill = |volumes| format!("/volumes/fill?{}", volumes_query(volumes));
     match request {
         AgentRequest::ListBackups => {
-            let path = format!("/backups?strict={}", scheduler.is_strict);
+            // Agents of release 0.4.0 leave volumes their unused space only if they are told to.
+            let path = String::from("/backups?strict=true");
             (Method::GET, path, Value::Null)
         }
         AgentRequest::DeleteBackup(id) => (Method::DELETE, archive(id), Value::Null),
@@ -162,7 +160,7 @@ fn encode(request: &AgentRequest, scheduler: &Caller) -> (Method, String, Value)
                 "ticket": export.ticket,
                 "wait_seconds": wait.as_secs(),
                 "has_command": has_command,
-                "is_strict": scheduler.is_strict,
+                "is_strict": true,
             });
             (Method::PUT, archive(&label.id), body)
         }

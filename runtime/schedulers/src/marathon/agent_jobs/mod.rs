@@ -17,7 +17,6 @@ use tepui_services::{
     Reply, Request, Services,
 };
 use tepui_spawn::SpawnBoxed;
-use tepui_workload::Defaults;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep};
 
@@ -27,11 +26,10 @@ const EVENTS_MAX: usize = 10_000;
 
 /// Starts a tokio task that works whenever `instance` is the leader. `scheduler` is the framework's
 /// name, which marks this scheduler's backups on the agents.
-pub fn start(instance: &Instance<Services>, scheduler: &str, defaults: Defaults) {
+pub fn start(instance: &Instance<Services>, scheduler: &str) {
     let instance = instance.clone();
     let scheduler = Caller {
         name: scheduler.into(),
-        is_strict: defaults.has_0_4(),
     };
     tepui_spawn::spawn(revocations::save_revocations(instance.clone()));
     tepui_spawn::spawn(async move {

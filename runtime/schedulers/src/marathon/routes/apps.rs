@@ -180,9 +180,8 @@ pub async fn show(call: &Call, id: &str) -> Answer {
 
 pub async fn create(call: &Call) -> Answer {
     let hints = call.hints.clone();
-    let defaults = call.defaults();
     let (id, app) = call
-        .body(move |body| hints.collect(|hints| read::new_app(body, defaults, hints)))
+        .body(move |body| hints.collect(|hints| read::new_app(body, hints)))
         .await?;
     let apps = vec![(id.clone(), app)];
     let mode = Mode::Create;
@@ -212,9 +211,8 @@ pub async fn update(call: &Call, id: &str, mode: Mode) -> Answer {
     let id = valid(id)?;
     let is_partial = is_partial(call, mode)?;
     let location = format!("/v2/apps{id}");
-    let defaults = call.defaults();
     let app = call.body(move |body| {
-        let problems = Problems::with(defaults);
+        let problems = Problems::default();
         let json = problems.root(body).required();
         let mut given = json
             .entries()
@@ -240,9 +238,8 @@ pub async fn update(call: &Call, id: &str, mode: Mode) -> Answer {
 
 pub async fn update_all(call: &Call, mode: Mode) -> Answer {
     let is_partial = is_partial(call, mode)?;
-    let defaults = call.defaults();
     let apps = call.body(move |body| {
-        let problems = Problems::with(defaults);
+        let problems = Problems::default();
         let list = problems.root(body).required();
         problems.or(list
             .objects()

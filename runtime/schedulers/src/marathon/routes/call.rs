@@ -23,7 +23,6 @@ use tepui_core::wire;
 use tepui_formats::marathon;
 use tepui_process::access::Caller;
 use tepui_services::{App, Change, Changed, PathId, Reply, Request, RoutingRequest, Services};
-use tepui_workload::Defaults;
 
 pub type Answer = Result<Response, Error>;
 
@@ -133,11 +132,6 @@ impl Call {
         } else {
             Ok(())
         }
-    }
-
-    /// The cluster's defaults, which decide the keys that take effect in a definition.
-    pub fn defaults(&self) -> Defaults {
-        self.api.settings.config.defaults
     }
 
     /// Makes a change with the request's parameters `force` and `dryRun`.
@@ -252,7 +246,6 @@ impl Call {
             if status.has_nodes_before(wire::OF_0_3) {
                 name = name.or(setting_added_in_0_3(before, after));
             }
-            let name = name.or(setting_added_in_0_4(before, after, self.defaults()));
             Some((app.id.clone(), name?))
         });
         let mut new_volumes = changed.volumes.iter().filter(|one| one.before.is_none());
@@ -318,9 +311,7 @@ impl Call {
                     ..ChangeReport::default()
                 };
                 write::data::add(&mut report, changed);
-                if is_dry_run && self.defaults().has_0_4() {
-                    report.defaults = Some(self.defaults().to_string());
-                }
+                report.defaults = is_dry_run.then(|| String::from("0.4"));
                 // The response for a pod is the pod's definition, which has no field for the
                 // deployment. So add the deployment's id and version here.
                 if !is_dry_run && changed.apps.iter().any(|one| one.app.pod.is_some()) {
@@ -391,18 +382,6 @@ pub async fn aside<T: Send + 'static>(
             "This instance is shutting down.",
         )
     })
-}
-
-/// Returns a setting that the change adds and that release 0.3.0 does not support.
-fn setting_added_in_0_4(
-    before: Option<&App>,
-    after: &App,
-    defaults: Defaults,
-) -> Option<&'static str> {
-    let settings = |app: &App| app.settings_of_0_4(defaults);
-    let present = before.map(settings).unwrap_or_default();
-    let mut wanted = settings(after).into_iter();
-    wanted.find(|name| !present.contains(name))
 }
 
 /// Returns a setting that the change adds and that release 0.2.0 does not support.

@@ -44,14 +44,12 @@ pub async fn show(call: &Call, id: &str) -> Answer {
 pub async fn change(call: &Call, id: &str, mode: Mode) -> Answer {
     let path = valid(id)?;
     let hints = call.hints.clone();
-    let defaults = call.defaults();
     let is_complete = mode != Mode::Update && !call.query.flag("partialUpdate", true)?;
     let volumes = call.read(|services, _| services.named_volumes()).await?;
     let change = call
         .body(move |body| {
             let existing = volumes.into_iter().map(|view| view.id).collect();
             let context = read::GroupContext {
-                defaults,
                 is_complete,
                 existing: Some(&existing),
             };

@@ -42,9 +42,8 @@ fn instance_ids(body: &Value) -> Result<Vec<String>, marathon::Error> {
 pub async fn put(call: &Call, id: Option<&str>) -> Answer {
     let path = id.map(valid).transpose()?;
     let hints = call.hints.clone();
-    let defaults = call.defaults();
     let pod = call
-        .body(move |body| hints.collect(|hints| read::new_pod(body, path, defaults, hints)))
+        .body(move |body| hints.collect(|hints| read::new_pod(body, path, hints)))
         .await?;
     let location = format!("/v2/pods{}", pod.0);
     let apps = vec![pod];

@@ -113,7 +113,7 @@ pub async fn list(call: &Call) -> Answer {
                 keep_seconds: config.keep_volumes.as_secs(),
                 reclaims_early: Some(config.reclaim != Reclaim::Never),
                 keeps_replaced: true,
-                expires_own: !config.defaults.has_0_4(),
+                expires_own: false,
                 volumes,
                 deleting,
                 named_volumes,

@@ -19,7 +19,6 @@ pub struct Routing {
     routes: Vec<(Route, Vec<Server>)>,
     fallback_labels: Option<BTreeMap<String, String>>,
     closed_ports: BTreeSet<u16>,
-    replaces_real_ip: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -43,7 +42,6 @@ impl Routing {
             routes,
             fallback_labels: services.fallback_labels(id),
             closed_ports: services.config().closed_service_ports(&view.definition.app),
-            replaces_real_ip: services.replaces_real_ip(),
         }
     }
 
@@ -77,9 +75,8 @@ impl Routing {
         if !self.closed_ports.is_empty() {
             json.put("closedPorts", &self.closed_ports);
         }
-        if self.replaces_real_ip {
-            json.put("realIp", true);
-        }
+        // Load balancers of release 0.4.0 pass on a client's `X-Real-IP` without this.
+        json.put("realIp", true);
         let routing = &view.definition.app.routing;
         for (key, timeout) in [
             ("responseSeconds", routing.response_timeout),

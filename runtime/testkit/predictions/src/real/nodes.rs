@@ -150,11 +150,16 @@ impl Nodes {
             format!("--state_dir=state-{host}"),
             domain("home"),
         ]);
-        let holds = settings.hold_timeout;
-        master.args(holds.map(|timeout| format!("--hold_timeout={}secs", timeout.as_secs())));
-        let failover = settings.agent_failover_timeout;
-        master
-            .args(failover.map(|time| format!("--agent_failover_timeout={}secs", time.as_secs())));
+        for (name, time) in [
+            ("hold", settings.hold_timeout),
+            ("offer", settings.offer_timeout),
+            ("agent_failover", settings.agent_failover_timeout),
+            ("mass_failure", settings.mass_failure_timeout),
+        ] {
+            let value =
+                time.map_or_else(|| "none".into(), |time| format!("{}secs", time.as_secs()));
+            master.arg(format!("--{name}_timeout={value}"));
+        }
         let log = self.directory.join(format!("master-{host}.log"));
         let process = Running::start(master.stdout(Stdio::null()), &log);
         self.masters.insert(host.into(), process);

@@ -258,8 +258,7 @@ impl Planner<'_> {
         if !definition["id"].is_string() {
             return Err("an app or a group needs an \"id\", a job a \"name\"".into());
         }
-        let defaults = self.services.as_ref().map(|own| own.config().defaults);
-        let read = tepui_formats::app_or_group_with(definition, defaults.unwrap_or_default());
+        let read = tepui_formats::app_or_group(definition);
         let (mut change, _) = read.map_err(|error| error.to_string())?;
         if written(&change).is_none() {
             return Err("a rehearsal needs whole definitions, without scaleBy or version".into());

@@ -42,7 +42,6 @@ pub struct Ledger {
     wiped: BTreeSet<VolumeId>,
     /// For each volume of a destroyed app, when the app was destroyed.
     destroyed_at: BTreeMap<VolumeId, Duration>,
-    marked_gone: BTreeSet<String>,
     /// The volumes that belonged to instances at the last backup.
     in_backup: BTreeSet<VolumeId>,
     /// The required volumes whose records were lost when the masters were restored from a backup,
@@ -114,14 +113,6 @@ impl Ledger {
                     let is_attached = overview.volume(id).is_some_and(|one| one.is_attached);
                     *own != workload || (is_attached && Some(id) != replace.as_ref())
                 });
-            }
-            Order::MarkGone { agent_id } if self.keep.is_zero() => {
-                self.marked_gone.insert(agent_id.clone());
-                for volume in &overview.volumes {
-                    if volume.agent_id == *agent_id {
-                        self.required.remove(&volume.id);
-                    }
-                }
             }
             Order::Backup => {
                 let attached = overview.volumes.iter().filter(|one| one.is_attached);
@@ -208,7 +199,7 @@ impl Ledger {
         };
         self.destroyed_at.remove(volume);
         self.forgotten.remove(volume);
-        if self.contents.contains_key(volume) && !self.marked_gone.contains(&row.agent_id) {
+        if self.contents.contains_key(volume) {
             self.required.insert(row.id.clone(), row.workload);
         }
     }

@@ -89,7 +89,6 @@ impl Default for Settings {
 pub(crate) struct SimulatedOperator {
     every: Duration,
     keep_volumes: Duration,
-    defaults: tepui_workload::Defaults,
     rng: Rng,
     operator: Operator,
     ledger: Ledger,
@@ -203,7 +202,6 @@ impl Users for SimulatedOperator {
         SimulatedOperator {
             every: settings.every,
             keep_volumes,
-            defaults: crate::draw_defaults(&rng),
             operator,
             rng,
             ledger: Ledger::new(keep_volumes),
@@ -245,7 +243,6 @@ impl Users for SimulatedOperator {
             min_uptime: Duration::from_secs(1),
             keep_volumes: self.keep_volumes,
             reclaim: Reclaim::Never,
-            defaults: self.defaults,
             // Keep the range small, because each check restores a scheduler, and restoring builds a
             // list of all free ports.
             service_ports: 10_000..=10_099,

@@ -37,7 +37,6 @@ use tepui_services::{
     Answer, App, AppChange, Change, Config, Mode, Reply, Request, Selection, Services,
 };
 use tepui_sim::replicated::Users;
-use tepui_workload::Defaults;
 
 type Context<'a> = tepui_sim::replicated::Context<'a, Services>;
 
@@ -305,7 +304,6 @@ impl Users for Teams {
         Config {
             role: Role::new("services").expect("it is a role"),
             min_uptime: Duration::from_secs(1),
-            defaults: Defaults::NEWEST,
             service_ports: 10_000..=10_099,
             ..Config::default()
         }

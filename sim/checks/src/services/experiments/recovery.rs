@@ -96,7 +96,13 @@ fn volumes_of_lost_hosts_do_not_expire(bench: &mut Bench) -> Checked {
     }
     let (mut app, key, host) = database(bench)?;
     match way {
-        0 => bench.lose_host(host, TaskState::GoneByOperator)?,
+        0 => {
+            bench.lose_host(host, TaskState::GoneByOperator)?;
+            bench.stays(MINUTE, "the app waits for its volume", |b| {
+                b.serving(&app) == 0
+            })?;
+            bench.order(Request::SetAside(Arc::clone(&key)))?;
+        }
         1 => {
             bench.lose_host(host, TaskState::Unreachable)?;
             bench.order(Request::SetAside(Arc::clone(&key)))?;

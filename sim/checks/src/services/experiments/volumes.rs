@@ -10,7 +10,7 @@ use tepui_core::resources::Scalar;
 use tepui_services::{
     App, Change, DeletionCause, Reply, Request, Selection, VolumeState, VolumeView,
 };
-use tepui_workload::{Constraint, Defaults, VolumeSource};
+use tepui_workload::{Constraint, VolumeSource};
 
 pub(super) const ALL: &[Experiment] = &[
     the_volume_that_stopped_last_starts_first,
@@ -298,9 +298,6 @@ fn wipes_delete_what_they_name(bench: &mut Bench) -> Checked {
 }
 
 fn spares_take_the_place_of_a_volume(bench: &mut Bench) -> Checked {
-    if bench.toss() {
-        bench.configure(|config| config.defaults = Defaults::NEWEST)?;
-    }
     let mut app = bench.database("/db", 2, 50);
     bench.deploy(&app)?;
     bench.scale(&mut app, 1)?;
@@ -332,7 +329,6 @@ fn spares_take_the_place_of_a_volume(bench: &mut Bench) -> Checked {
         .ok_or("a volume is idle")?
         .key;
     let replaced = bench.pick(&[&old, &idle]);
-    let replaced_at = bench.now;
     bench.change(attach(&spare, &[replaced]))?;
     bench.wait(8 * SECOND)?;
     let id = bench.any_task(&app)?.id.clone();
@@ -343,13 +339,6 @@ fn spares_take_the_place_of_a_volume(bench: &mut Bench) -> Checked {
         used(bench, &app) == [Arc::clone(expected)],
         "a spare takes the replaced one's place",
     )?;
-    if !bench.config.defaults.has_0_4() {
-        let due = replaced_at + bench.config.keep_volumes.max(DAY);
-        bench.at(due, "a replaced volume is kept for at least a day", |b| {
-            listed(b, replaced).is_none()
-        })?;
-        return require_deleted(bench, &[replaced], DeletionCause::Expired);
-    }
     bench.maybe_fail_over()?;
     let time = bench.config.keep_volumes + 2 * DAY;
     bench.stays(time, "a replaced volume waits for a decision", |b| {

@@ -37,7 +37,7 @@ fn config(hold_timeout: Option<u64>) -> Config {
     Config {
         hold_timeout: hold_timeout.map(Duration::from_secs),
         agent_ping_timeout: Duration::from_secs(1_000_000),
-        ..Config::default()
+        ..Config::of_mesos()
     }
 }
 

@@ -354,7 +354,7 @@ impl Harness {
 
     /// An agent at connection 1, a framework at connection 2, and an offer.
     pub(super) fn with_offer() -> (Harness, OfferId) {
-        let mut harness = Harness::new(&Config::default());
+        let mut harness = Harness::new(&Config::of_mesos());
         harness.register(1);
         harness.subscribe(2, framework_info(None));
         let offer = harness.offers()[0].id.clone();

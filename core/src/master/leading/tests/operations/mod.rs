@@ -111,7 +111,7 @@ fn info() -> FrameworkInfo {
 
 /// An agent with a disk at connection 1, a framework at connection 2, and its offer.
 fn begun() -> (Harness, AgentId, FrameworkId, Arc<Offer>) {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let mut described = agent_info(None);
     described.resources = resources(HAS);
     let agent = register(&mut harness, described);

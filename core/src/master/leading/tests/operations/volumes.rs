@@ -185,7 +185,7 @@ fn a_volume_whose_growth_was_lost_with_its_task_is_offered_in_its_old_size() {
 
 #[test]
 fn an_agent_brings_its_volumes_with_it_and_cannot_invent_any() {
-    let mut harness = Harness::new(&Config::default());
+    let mut harness = Harness::new(&Config::of_mesos());
     let mut described = agent_info(None);
     described.resources = resources(HAS);
     let register = |kept: Resources, nonce| ToMaster::Register {

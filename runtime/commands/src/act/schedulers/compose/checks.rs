@@ -55,13 +55,6 @@ pub(super) fn with_cluster(
             false => refusal(&remarks),
         });
     }
-    if session.parsed::<Planned>(&answer)?.defaults.is_none() {
-        let why = format!(
-            "cannot run a Compose file: {}",
-            tepui_workload::Defaults::HOW_TO_ENABLE
-        );
-        return Err(Failure::new(code::FAILED, why));
-    }
     require_balancer(session, project, of)
 }
 

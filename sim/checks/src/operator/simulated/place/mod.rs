@@ -57,7 +57,6 @@ enum Loss {
 #[derive(Debug)]
 pub(crate) struct PlaceOperator {
     rng: Rng,
-    defaults: tepui_workload::Defaults,
     hosts: Vec<String>,
     data: data::Data,
     driver: Option<agents::Driver>,
@@ -274,7 +273,6 @@ impl Users for PlaceOperator {
 
     fn new((): &(), rng: Rng) -> PlaceOperator {
         PlaceOperator {
-            defaults: crate::draw_defaults(&rng),
             rng,
             hosts: Vec::new(),
             data: data::Data::default(),
@@ -292,7 +290,6 @@ impl Users for PlaceOperator {
             launch_timeout: Duration::from_secs(30),
             min_uptime: Duration::from_secs(1),
             keep_volumes: Duration::from_secs(3600),
-            defaults: self.defaults,
             ..Config::default()
         }
     }

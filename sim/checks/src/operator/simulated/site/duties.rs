@@ -122,9 +122,7 @@ impl SiteOperator {
             let content = self.rows.disks.get(&*view.key);
             let may_expire = match view.state {
                 VolumeState::Kept => self.rows.expiring.contains(&*view.key),
-                VolumeState::Replaced => {
-                    self.lets_outdated_expire(&view.key) || content.is_none_or(|one| one.is_copied)
-                }
+                VolumeState::Replaced => content.is_none_or(|one| one.is_copied),
                 VolumeState::Attached | VolumeState::Spare => false,
             };
             let expires = view.retention == Retention::Timed && self.rescued_at.is_none();

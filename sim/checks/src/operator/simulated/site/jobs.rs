@@ -25,7 +25,7 @@ use tepui_jobs::{
 };
 use tepui_queue::{self as queue, MemberState, Submission};
 use tepui_sim::replicated::{Process, Users};
-use tepui_workload::{Container, ContainerKind, Defaults, Mount};
+use tepui_workload::{Container, ContainerKind, Mount};
 
 type Context<'a> = tepui_sim::replicated::Context<'a, Lagging>;
 
@@ -196,7 +196,7 @@ impl MountingJobs {
         let name = job.name.to_string();
         let is_queued = self.rng.chance(1, 3);
         let request = if is_queued {
-            let submission = Submission::new(&name, "ann", job.template(Defaults::NEWEST));
+            let submission = Submission::new(&name, "ann", job.template());
             JobRequest::Queue(queue::Request::Submit(Arc::new(submission)))
         } else {
             JobRequest::Post(vec![job.clone().into()])

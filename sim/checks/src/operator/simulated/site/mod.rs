@@ -121,7 +121,6 @@ pub(crate) struct SiteOperator {
     every: Duration,
     keep_volumes: Duration,
     limit_mib: Option<u64>,
-    defaults: tepui_workload::Defaults,
     /// The chance of a blow in each phase of an operation, in sixteenths.
     aim_rate: u64,
     /// Whether operations about hosts start only in a quiet cluster, so that they must succeed.
@@ -356,7 +355,6 @@ impl Users for SiteOperator {
             every: settings.every * (1 + rng.below(2) as u32),
             keep_volumes: Duration::from_secs(if rng.chance(1, 6) { 0 } else { 30 }),
             limit_mib: rng.chance(1, 5).then_some(70),
-            defaults: crate::draw_defaults(&rng),
             aim_rate: [0, 2, 4, 8][rng.below(4) as usize],
             is_patient: rng.chance(1, 2),
             operator: Operator::of_site(rng.fork("orders"), settings.host_weight)
@@ -399,7 +397,6 @@ impl Users for SiteOperator {
             drain: Duration::from_millis(300),
             keep_volumes: self.keep_volumes,
             reclaim: Reclaim::Never,
-            defaults: self.defaults,
             service_ports: 10_000..=10_099,
             volume_limits: VolumeLimits {
                 each_mib: self.limit_mib,

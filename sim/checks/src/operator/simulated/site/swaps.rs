@@ -11,11 +11,6 @@ use tepui_services::{Retention, Services, VolumeProcedure, VolumeState};
 const KEPT_MILLIS_MIN: i64 = 24 * 3600 * 1000;
 
 impl SiteOperator {
-    /// Whether the cluster's defaults let this volume expire after other data has replaced it.
-    pub(super) fn lets_outdated_expire(&self, key: &str) -> bool {
-        !self.defaults.has_0_4() && !matches!(owner_of_key(key), Owner::Volume(_))
-    }
-
     /// Checks an operation that has just entered the phase `Starting`.
     pub(super) fn check_swap(&self, cx: &Context<'_>, id: &str) -> Verdict {
         let one = &self.operations[id];
@@ -43,8 +38,7 @@ impl SiteOperator {
             let Some(kept) = replaced.find(|own| own.key == old.key) else {
                 continue;
             };
-            let is_restore = matches!(one.order.work, Work::Restore { .. });
-            let must_stay = is_restore && !self.lets_outdated_expire(key);
+            let must_stay = matches!(one.order.work, Work::Restore { .. });
             let is_wrong = match kept.retention {
                 _ if must_stay && old.kept_for.is_some() => true,
                 Retention::Timed => {

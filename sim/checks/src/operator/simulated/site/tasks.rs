@@ -146,15 +146,7 @@ impl SiteOperator {
             let is_missed = self.rescued_at.is_some_and(|at| {
                 at < self.weather.hosts[last].unsteady_at || self.was_marked_since(last, at)
             });
-            // Without `--keep_volumes`, an instance starts empty after its agent is marked gone.
-            let mut gone = cx
-                .leading_master()
-                .into_iter()
-                .flat_map(|one| one.registry().gone());
-            let is_replaced = self.keep_volumes.is_zero()
-                && matches!(owner, Owner::App(_))
-                && (cx.leading_master().is_none() || gone.next().is_some());
-            if is_missed || is_replaced {
+            if is_missed {
                 self.rows.release(&owner);
             }
         }

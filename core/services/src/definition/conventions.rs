@@ -1,0 +1,96 @@
+//! What an app with Mesos' conventions passes on to its next version.
+//!
+//! Mesos mounts an image's volumes in the order of their list, so `/data` hides a `/data/db` that
+//! comes before it. The files below `/data/db` are then in the outer volume. If the inner mount
+//! ever became visible, a database would start empty.
+
+use super::App;
+use crate::api::Problem;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use tepui_workload::{Conventions, Volume};
+
+/// Whether a mount at `outer` covers the path `inner`.
+fn covers(outer: &str, inner: &str) -> bool {
+    let rest = inner.strip_prefix(outer.trim_end_matches('/'));
+    let is_below = |rest: &str| rest.starts_with('/') && !rest.trim_matches('/').is_empty();
+    outer.starts_with('/') && rest.is_some_and(is_below)
+}
+
+impl App {
+    /// The conventions with which the app's tasks start.
+    #[must_use]
+    pub fn conventions(&self) -> Conventions {
+        self.conventions.unwrap_or(Conventions::Docker)
+    }
+
+    /// Takes over the conventions of `before`, which this app replaces, unless it chooses its own.
+    /// Returns the paths of the mounts that it drops, because `before` has their data elsewhere.
+    pub fn inherit_conventions(&mut self, before: Option<&App>) -> Vec<String> {
+        let earlier = before.and_then(|before| before.conventions);
+        self.conventions = Conventions::inherited(self.conventions, earlier);
+        if earlier.is_none() || self.conventions.is_none() {
+            return Vec::new();
+        }
+        self.drop_hidden_mounts(before)
+    }
+
+    /// Reports a mount that was hidden in `before`, and would be visible in this app.
+    pub(crate) fn uncovered_mount(&self, before: &App) -> Option<Problem> {
+        if before.conventions.is_none() || !self.sorts_mounts() {
+            return None;
+        }
+        let was_visible = |path: &str| before.sorts_mounts() && before.lists_volume(path);
+        let path = self.covered_mounts().find(|path| !was_visible(path))?;
+        let message = format!(
+            "{path} was hidden by a volume that is listed after it, so its files are in that \
+             volume. Remove {path}, or list it last to mount it over them."
+        );
+        Some(Problem::new("/container/volumes", message))
+    }
+
+    /// Removes the covered mounts, except those that `before` has. Returns their paths.
+    pub(super) fn drop_hidden_mounts(&mut self, before: Option<&App>) -> Vec<String> {
+        if before.is_none() && self.sorts_mounts() {
+            return Vec::new();
+        }
+        let mut dropped: Vec<String> = self.covered_mounts().map(String::from).collect();
+        dropped.retain(|path| !before.is_some_and(|before| before.lists_volume(path)));
+        if let Some(container) = &mut self.container {
+            (container.volumes).retain(|own| !dropped.contains(&own.container_path));
+        }
+        dropped
+    }
+
+    fn lists_volume(&self, path: &str) -> bool {
+        let mut all = self.listed_volumes().iter();
+        all.any(|own| own.container_path == path)
+    }
+
+    fn listed_volumes(&self) -> &[Volume] {
+        self.container.as_ref().map_or(&[], |own| &own.volumes)
+    }
+
+    /// The paths in the image that are below a mount which is listed after them.
+    fn covered_mounts(&self) -> impl Iterator<Item = &str> {
+        let all = match self.image() {
+            Some(_) => self.listed_volumes(),
+            None => &[],
+        };
+        all.iter().enumerate().filter_map(move |(index, inner)| {
+            let inner = inner.container_path.as_str();
+            let mut later = all[index + 1..].iter();
+            let is_covered = later.any(|outer| covers(&outer.container_path, inner));
+            is_covered.then_some(inner)
+        })
+    }
+
+    /// Whether the agent sorts the mounts, so that none hides another.
+    fn sorts_mounts(&self) -> bool {
+        let mut options = self.container.iter().map(|own| &own.options);
+        self.conventions() == Conventions::Docker
+            || self.has_mounts()
+            || options.any(|options| !options.tmpfs.is_empty() || options.sealed.is_some())
+    }
+}
