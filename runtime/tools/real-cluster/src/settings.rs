@@ -21,6 +21,7 @@ const FLAGS: [(&str, &str); 18] = [
     ("master.leading.allocation_interval", ""),
     ("master.leading.agent_order", ""),
     ("master.leading.offer_timeout", ""),
+    ("master.leading.hold_timeout", ""),
     ("master.leading.max_unreachable_tasks_per_framework", ""),
     ("agent.executor_registration_timeout", ""),
     ("agent.executor_reregistration_timeout", ""),
@@ -101,7 +102,7 @@ impl NodeFlags {
             // defaults differ: its election timeouts are longer.
             let value = match (given["secs"].as_u64(), given["nanos"].as_u64(), given) {
                 (Some(secs), Some(nanos), _) => format!("{secs}.{nanos:09}secs"),
-                (.., Value::Null) => return,
+                (.., Value::Null) => String::from("none"),
                 (.., Value::String(text)) => text.clone(),
                 (.., number) => number.to_string(),
             };
