@@ -4,13 +4,16 @@ use super::{App, PathId};
 use alloc::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
-/// The settings `step`, `restartPolicy` and `dependsOn`.
+/// The settings `step`, `restartPolicy`, `dependsOn` and `optional`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lifecycle {
     /// Which exits are followed by a new task. Changing this replaces the tasks.
     pub restart: Restart,
     /// The apps for which a deployment waits before it starts or replaces this app's tasks.
     pub depends_on: BTreeMap<PathId, Awaited>,
+    /// Whether a deployment continues, and starts the apps that await this one, if this one fails.
+    #[serde(default)]
+    pub is_optional: bool,
 }
 
 /// Which exits of a task are followed by a new one.

@@ -27,6 +27,7 @@ impl Deployments {
     ///
     /// Without `autoRevert`, the deployment is only cancelled. Otherwise this returns its rollback,
     /// which the host must submit immediately, and answer with [`super::Input::Reverted`].
+    /// If the app is optional, the deployment continues without it instead.
     #[must_use]
     pub fn fail(
         &mut self,
@@ -37,6 +38,10 @@ impl Deployments {
     ) -> Option<Change> {
         let plan = Arc::clone(&self.locking(app)?.plan);
         let service = &turn.apps().services[app];
+        if service.is_optional() {
+            self.skip_failed(app, cause, turn);
+            return None;
+        }
         let why = why_failed(service, app, cause, state);
         let is_rolling_update = service.action() == Some(ActionKind::Restart);
         // Whether the active configuration comes from a restart for changed secrets. This stays

@@ -32,6 +32,8 @@ pub enum Input<'a> {
     Converging(&'a PathId),
     /// An app has finished its action.
     ActionFinished(&'a PathId),
+    /// An optional app is not working, so no other app must wait for it.
+    OptionalAppDown(&'a PathId),
     /// The canaries of an app are due for their automatic promotion.
     PromotionDue(&'a PathId),
     /// The rollback that [`Deployments::fail`] has requested was started, or rejected.
@@ -134,6 +136,7 @@ impl Deployments {
                 self.load_rollout_plan(app, turn);
             }
             Input::ActionFinished(app) => self.finish_action(app, turn),
+            Input::OptionalAppDown(app) => self.bypass(app, turn),
             Input::PromotionDue(app) => self.promote(app, turn),
             Input::Reverted(rollback) => self.end_failed(rollback, turn),
         }

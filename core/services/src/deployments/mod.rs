@@ -20,6 +20,7 @@
 //! | [`running`] | the stored records, and the locks |
 //! | [`steps`] | starting, advancing and cancelling |
 //! | [`edges`] | apps that wait only for their own dependencies |
+//! | [`optional`] | apps without which a deployment continues |
 //! | [`rollout`] | pauses and promotions |
 //! | [`approval`] | pauses and pending promotions that outlive their deployment |
 //! | [`failure`] | failures, and automatic rollbacks |
@@ -31,6 +32,7 @@ mod edges;
 mod failure;
 mod interface;
 mod invariants;
+mod optional;
 mod plan;
 mod rollout;
 mod running;

@@ -72,6 +72,11 @@ impl Deployments {
     /// step.
     pub(super) fn finish_action(&mut self, app: &PathId, turn: &mut Turn<'_>) {
         turn.order(app, Order::FinishAction);
+        self.continue_after(app, turn);
+    }
+
+    /// Starts what has waited for the action of `app`, which has ended.
+    pub(super) fn continue_after(&mut self, app: &PathId, turn: &mut Turn<'_>) {
         self.release(app, Awaited::Completed, turn);
         if let Some(id) = self.close_action(app) {
             self.end_steps(&id, turn);

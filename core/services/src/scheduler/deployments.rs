@@ -123,6 +123,9 @@ impl Services {
         let cause = match verdict.flatten() {
             None => return,
             Some(Verdict::Promote) => return self.tell_deployments(Input::PromotionDue(app), turn),
+            Some(Verdict::Bypass) => {
+                return self.tell_deployments(Input::OptionalAppDown(app), turn);
+            }
             Some(Verdict::Fail(cause)) => cause,
         };
         let ended = self.services[app].why_ended(turn.now);

@@ -4,7 +4,7 @@
 //! promotion.
 
 use super::held::is_new;
-use super::tasks::Condition;
+use super::tasks::{Class, Condition};
 use super::{Context, Service, Timer};
 use crate::api::{ActionKind, FailedDeployment, Outcome, Phase, RolloutView, Task};
 use crate::definition::{Definition, Rollout};
@@ -73,6 +73,8 @@ struct Progress {
 /// What must happen to a deployment because of one app's progress.
 pub enum Verdict {
     Promote,
+    /// The app is optional and not working, so other apps stop waiting for it.
+    Bypass,
     /// The deployment fails. The string is the cause, phrased as the end of a sentence.
     Fail(String),
 }
@@ -257,7 +259,9 @@ impl Service {
     /// now fail or be promoted. Otherwise returns `None`, and sets a timer for when that is due.
     /// Call this after [`Self::converge`] if the action is not finished.
     pub fn evaluate_rollout(&mut self, cx: &mut Context<'_>) -> Option<Verdict> {
-        if let Some(cause) = self.step_failure() {
+        if !self.is_optional()
+            && let Some(cause) = self.step_failure()
+        {
             return Some(Verdict::Fail(cause));
         }
         let progress = self.progress();
@@ -292,7 +296,32 @@ impl Service {
         if let Some(at) = rollout.fails_at().or(rollout.promotes_at()) {
             cx.shared.timers.set(Timer::Rollout(self.id.clone()), at);
         }
+        if self.is_optional() && self.is_failing(cx.now) {
+            return Some(Verdict::Bypass);
+        }
         None
+    }
+
+    /// Whether a deployment continues if it fails in this app.
+    pub fn is_optional(&self) -> bool {
+        // A restart for a changed secret must fail, or it would be requested again for ever.
+        let has_new_secrets = self.is_replacing_tasks() && self.is_secret_restart();
+        let active = self.active.as_ref();
+        active.is_some_and(|active| active.app.lifecycle.is_optional) && !has_new_secrets
+    }
+
+    /// Whether a rolling update still has old tasks to replace.
+    pub fn is_replacing_tasks(&self) -> bool {
+        let is_old = |class: Class| class.is_instance() && class.is_outdated;
+        self.action() == Some(ActionKind::Restart) && self.tasks.count(is_old) > 0
+    }
+
+    /// Whether the active version has failed as a step, is crashing, or has an unhealthy task.
+    fn is_failing(&self, now: Now) -> bool {
+        let mut current = self.tasks.all().values().filter(|task| !task.is_outdated);
+        self.step_failure().is_some()
+            || !self.delay_left(now).is_zero()
+            || current.any(|task| task.health.iter().any(|one| one.alive == Some(false)))
     }
 
     /// Describes the app's deployment for users. `None` for a plain deployment without `rollout`

@@ -37,6 +37,9 @@ fn read(json: &Field<'_>, app: &mut App) {
         (Some(false), None) if *restart == Restart::Step => *restart = Restart::Always,
         (_, None) => {}
     }
+    if let Some(is_optional) = json.at("optional").flag() {
+        app.lifecycle.is_optional = is_optional;
+    }
     let given = json.at("dependsOn");
     if !given.is_missing() {
         app.lifecycle.depends_on = awaited(&given, &app.id);

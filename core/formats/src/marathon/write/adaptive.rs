@@ -116,13 +116,16 @@ fn autoscale(json: &mut Object<'_>, rules: &Autoscale) {
     }
 }
 
-/// The keys `step`, `restartPolicy` and `dependsOn`, unless they have their defaults.
+/// The keys `step`, `restartPolicy`, `optional` and `dependsOn`, unless they have their defaults.
 fn lifecycle(app: &App) -> BTreeMap<&'static str, Value> {
     let mut keys = BTreeMap::new();
     match app.lifecycle.restart {
         Restart::Always => {}
         Restart::OnFailure => drop(keys.insert("restartPolicy", json!("on-failure"))),
         Restart::Step => drop(keys.insert("step", json!(true))),
+    }
+    if app.lifecycle.is_optional {
+        keys.insert("optional", json!(true));
     }
     let awaited = &app.lifecycle.depends_on;
     if !awaited.is_empty() {

@@ -1,4 +1,4 @@
-//! The rules for `step`, `restartPolicy` and `dependsOn`.
+//! The rules for `step`, `restartPolicy`, `dependsOn` and `optional`.
 
 use super::{DEPENDENCIES_MAX, Rules};
 use crate::definition::{Restart, SECRET_RESTART_LABEL, UnreachableStrategy};
@@ -14,6 +14,11 @@ impl Rules<'_> {
                 self.require(false, "/dependsOn", &message);
             }
         }
+        self.require(
+            !app.lifecycle.is_optional || app.rollout.canaries == 0,
+            "/optional",
+            "cannot be used with canaries, whose failure must stop the deployment",
+        );
         match app.lifecycle.restart {
             Restart::Always => {}
             Restart::OnFailure => self.may_complete("/restartPolicy"),

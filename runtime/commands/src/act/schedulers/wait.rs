@@ -188,8 +188,10 @@ pub fn deployment(
     // apps, and only if it did not succeed.
     let mut apps = Vec::new();
     let mut removed = None;
+    let mut skipped = Vec::new();
     for name in &done.apps {
         match watch.read(session, &of.path("apps", name)) {
+            Ok(view) if is_skipped(&view.app, &view.definition) => skipped.push(view.app),
             Ok(AppDetail { app, .. }) => apps.push((name, app)),
             // A rollback removes the new apps that have never started.
             Err(failure) if failure.cause == Some(ErrorCode::NotFound) => removed = Some(failure),
@@ -215,6 +217,9 @@ pub fn deployment(
         }
     }
     removed.map_or(Ok(()), Err)?;
+    for app in &skipped {
+        warn_of_skipped(session, of, app);
+    }
     for (name, app) in apps {
         let is_replaced = done.version.as_ref().is_some_and(|own| app.version > *own);
         // Check for missing instances only if the count is fixed. The autoscaler may have just
@@ -245,6 +250,26 @@ pub fn deployment(
         return Err(Failure::new(code::FAILED, text));
     }
     Ok(false)
+}
+
+/// Whether the app is optional and not working, and no deployment has ended because of that.
+pub fn is_skipped(app: &App, definition: &serde_json::Value) -> bool {
+    let is_short = app.progress.serving < app.instances || app.progress.outdated > 0;
+    let last = app.progress.failed_deployment.as_ref();
+    let has_ended_deployment = last.is_some_and(|last| {
+        last.is_current && (last.outcome != "failed" || last.failed_in.is_some())
+    });
+    definition["optional"] == true && is_short && !has_ended_deployment
+}
+
+pub fn warn_of_skipped(session: &mut Session<'_, '_>, of: &Scheduler, app: &App) {
+    let text = format!(
+        "WARNING: the optional app {} is not working ({}). See `{}`.",
+        app.id,
+        app.summary(),
+        of.command("why", &app.id)
+    );
+    session.hint(format_args!("{}", session.shown(&text)));
 }
 
 /// Prints the end of the output of the step that has made a deployment fail, if one has.

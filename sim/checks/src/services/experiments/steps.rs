@@ -18,6 +18,9 @@ pub(super) const ALL: &[Experiment] = &[
     a_rollback_runs_no_step,
     an_exit_with_0_can_be_final,
     a_replacement_can_warm_up,
+    an_optional_app_is_awaited_while_it_works,
+    a_broken_optional_app_blocks_nothing,
+    a_failed_optional_update_rolls_nothing_back,
 ];
 
 const SUCCEEDS: Program = Program {
@@ -308,4 +311,73 @@ fn a_replacement_can_warm_up(bench: &mut Bench) -> Checked {
         bench.extremes[&old.id].fewest_serving == 1,
         "the old task serves meanwhile",
     )
+}
+
+fn an_optional_app_is_awaited_while_it_works(bench: &mut Bench) -> Checked {
+    let (mut step, web) = step_and_app(bench, FAILS);
+    step.lifecycle.is_optional = true;
+    let start = bench.now;
+    bench.change(put(&[&step, &web]))?;
+    let rule = "an app starts when its optional step has failed";
+    bench.at_despite_failover(start + FAILS.exits_after, rule, |b| b.launched(&web) > 0)?;
+    bench.maybe_fail_over()?;
+    bench.finish(&web)?;
+    require(
+        !bench.has_failed(&web) && bench.why(&step).contains("tepui logs"),
+        "only the step reports its failure",
+    )?;
+    require(bench.launched(&step) == 1, "the step runs once")
+}
+
+fn a_broken_optional_app_blocks_nothing(bench: &mut Bench) -> Checked {
+    let mut sick = bench.checked_app("/shop/sick", 1);
+    let mut crashing = bench.checked_app("/shop/crashing", 1);
+    *bench.program(&sick) = Program::SICK;
+    *bench.program(&crashing) = Program {
+        healthy_after: MINUTE,
+        ..Program::CRASHING
+    };
+    sick.health_checks[0].grace_period = 10 * SECOND;
+    sick.health_checks[0].max_consecutive_failures = 0;
+    sick.lifecycle.is_optional = true;
+    crashing.lifecycle.is_optional = true;
+    let web = awaiting(bench.app("/shop/web", 1), &sick, Awaited::Healthy);
+    let web = awaiting(web, &crashing, Awaited::Healthy);
+    bench.change(put(&[&sick, &crashing, &web]))?;
+    bench.stays(9 * SECOND, "an app waits for the grace period", |b| {
+        b.launched(&web) == 0
+    })?;
+    bench.maybe_fail_over()?;
+    bench.within(2 * MINUTE, "the deployment ends without them", |b| {
+        b.serving(&web) == 1 && b.services.deployments().is_empty()
+    })?;
+    require(!bench.has_failed(&web), "the deployment succeeds")
+}
+
+fn a_failed_optional_update_rolls_nothing_back(bench: &mut Bench) -> Checked {
+    let mut cache = bench.checked_app("/shop/cache", 1);
+    cache.lifecycle.is_optional = true;
+    (cache.rollout.deadline, cache.rollout.auto_revert) = (Some(MINUTE), true);
+    let old = awaiting(bench.app("/shop/web", 1), &cache, Awaited::Healthy);
+    bench.change(put(&[&cache, &old]))?;
+    bench.finish(&old)?;
+    let crashes = Program {
+        healthy_after: MINUTE,
+        ..Program::CRASHING
+    };
+    let broken = bench.rebuilt(&cache, crashes);
+    let new = bench.rebuilt(&old, Program::GOOD);
+    bench.change(put(&[&broken, &new]))?;
+    bench.within(30 * SECOND, "the app does not await the deadline", |b| {
+        b.launched(&new) == 1
+    })?;
+    bench.maybe_fail_over()?;
+    bench.within(3 * MINUTE, "the deployment ends at the deadline", |b| {
+        b.services.deployments().is_empty()
+    })?;
+    require(
+        bench.serving(&new) == 1 && !bench.has_failed(&new),
+        "the app keeps its new version",
+    )?;
+    require(bench.has_failed(&broken), "the failure is recorded")
 }

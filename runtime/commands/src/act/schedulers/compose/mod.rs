@@ -145,10 +145,14 @@ fn await_earlier_run(
         }
     }
     let group: GroupDetail = session.view(&of.group_path(id))?;
-    group
-        .members
-        .iter()
-        .try_for_each(|member| wait::unchanged(session, of, &member.app))
+    for member in &group.members {
+        if wait::is_skipped(&member.app, &member.definition) {
+            wait::warn_of_skipped(session, of, &member.app);
+        } else {
+            wait::unchanged(session, of, &member.app)?;
+        }
+    }
+    Ok(())
 }
 
 /// The change that deploys the project, with its definition in the long form.
