@@ -23,7 +23,10 @@ fn unreadable(path: &str) -> impl Fn(io::Error) -> FileError {
 
 impl Files for Disk {
     fn real_path(&self, path: &str) -> String {
-        for existing in Path::new(path).ancestors() {
+        // No longer path can be opened, and trying each of its ancestors would take minutes.
+        const PATH_BYTES_MAX: usize = 4096;
+        let ancestors = Path::new(path).ancestors();
+        for existing in ancestors.take_while(|_| path.len() <= PATH_BYTES_MAX) {
             match existing.canonicalize() {
                 Ok(real) => {
                     let rest = Path::new(path)

@@ -1,6 +1,7 @@
 //! Access to a project's files, within its directory and within limits.
 
-use std::cell::Cell;
+use crate::remark::quoted;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use tepui_core::access::contents::Entry;
 use tepui_workload::Sealed;
@@ -10,6 +11,9 @@ const TEXT_BYTES_MAX: usize = 1 << 20;
 
 /// The most bytes that one project reads, counting each time that a file is read.
 const TOTAL_BYTES_MAX: usize = 32 << 20;
+
+/// What opening a file, or visiting a member of a directory, counts towards that total.
+const ACCESS_BYTES: usize = 1 << 10;
 
 /// The most files and subdirectories in a directory that is uploaded.
 const ENTRIES_MAX: usize = 2_000;
@@ -63,7 +67,10 @@ pub enum FileKind {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FileError {
     /// The path, or a link in it, leads out of the project.
-    #[error("{0} is outside the project. To let the file read it, add `--allow-path {0}`")]
+    #[error(
+        "{0} is outside the project. To let the file read it, add `--allow-path {word}`",
+        word = quoted(.0)
+    )]
     Outside(String),
     /// Nothing is at the path.
     #[error("{0} does not exist. Create it, or correct the path")]
@@ -88,6 +95,8 @@ pub struct Scope<'a> {
     /// The real paths that may be read, beginning with that of `root`.
     allowed: Vec<String>,
     bytes_left: Cell<usize>,
+    /// Git's answers, by directory. Each takes a process.
+    untracked: RefCell<BTreeMap<String, bool>>,
 }
 
 impl<'a> Scope<'a> {
@@ -102,6 +111,7 @@ impl<'a> Scope<'a> {
             allowed: allowed.collect(),
             root,
             bytes_left: Cell::new(TOTAL_BYTES_MAX),
+            untracked: RefCell::default(),
         }
     }
 
@@ -149,7 +159,9 @@ impl<'a> Scope<'a> {
     }
 
     pub(crate) fn has_untracked(&self, directory: &str) -> bool {
-        self.files.has_untracked(&self.files.real_path(directory))
+        let mut known = self.untracked.borrow_mut();
+        let entry = known.entry(self.files.real_path(directory));
+        *entry.or_insert_with_key(|real| self.files.has_untracked(real))
     }
 
     /// Reads a file that a project's file names.
@@ -160,13 +172,45 @@ impl<'a> Scope<'a> {
 
     /// Reads a file that the user has named, wherever it is.
     pub(crate) fn chosen_text(&self, path: &str) -> Result<String, FileError> {
-        let unreadable = |why: String| FileError::Unreadable(self.shown(path), why);
+        self.decode(path, &self.text_bytes(path)?)
+    }
+
+    /// Reads a file of variables. `is_chosen` says that the user has named it.
+    ///
+    /// Bytes that are not UTF-8 become NUL, which only a comment may contain.
+    pub(crate) fn variables(&self, path: &str, is_chosen: bool) -> Result<String, FileError> {
+        // This is how a project says that it wants no variables.
+        if path == "/dev/null" {
+            return Ok(String::new());
+        }
+        if !is_chosen {
+            self.admit(path)?;
+        }
+        let bytes = self.text_bytes(path)?;
+        match self.decode(path, &bytes) {
+            // UTF-16 has zeros, and must keep its own error.
+            Err(_) if !bytes.contains(&0) => {
+                let text = self.decode(path, String::from_utf8_lossy(&bytes).as_bytes())?;
+                Ok(text.replace(char::REPLACEMENT_CHARACTER, "\0"))
+            }
+            decoded => decoded,
+        }
+    }
+
+    fn text_bytes(&self, path: &str) -> Result<Vec<u8>, FileError> {
         let bytes = self.bytes(path, TEXT_BYTES_MAX + 1)?;
         if bytes.len() > TEXT_BYTES_MAX {
-            return Err(unreadable("it is larger than 1 MiB".into()));
+            let why = String::from("it is larger than 1 MiB. Split it into smaller files");
+            return Err(FileError::Unreadable(self.shown(path), why));
         }
-        let text = tepui_documents::text(&bytes).map_err(|error| unreadable(error.to_string()))?;
-        Ok(text.into_owned())
+        Ok(bytes)
+    }
+
+    fn decode(&self, path: &str, bytes: &[u8]) -> Result<String, FileError> {
+        match tepui_documents::text(bytes) {
+            Ok(text) => Ok(text.into_owned()),
+            Err(error) => Err(FileError::Unreadable(self.shown(path), error.to_string())),
+        }
     }
 
     fn bytes(&self, path: &str, bytes_max: usize) -> Result<Vec<u8>, FileError> {
@@ -181,14 +225,22 @@ impl<'a> Scope<'a> {
     }
 
     fn read(&self, real: &str, bytes_max: usize) -> Result<Vec<u8>, FileError> {
+        self.spend(ACCESS_BYTES, real)?;
         let left = self.bytes_left.get();
         let bytes = self.files.read(real, bytes_max.min(left + 1))?;
-        self.bytes_left.set(left.saturating_sub(bytes.len()));
-        if bytes.len() > left {
-            let why = String::from("a project can read 32 MiB in total");
-            return Err(FileError::Unreadable(self.shown(real), why));
-        }
+        self.spend(bytes.len(), real)?;
         Ok(bytes)
+    }
+
+    fn spend(&self, bytes: usize, real: &str) -> Result<(), FileError> {
+        let left = self.bytes_left.get();
+        self.bytes_left.set(left.saturating_sub(bytes));
+        if bytes > left {
+            let why = "a project can read 32 MiB in total, and a file counts each time that it is \
+                       used";
+            return Err(FileError::Unreadable(self.shown(real), why.into()));
+        }
+        Ok(())
     }
 
     /// Reads a file that is to be uploaded.
@@ -208,6 +260,7 @@ impl<'a> Scope<'a> {
         path: &str,
     ) -> Result<BTreeMap<String, Entry>, FileError> {
         let top = self.admit(path)?;
+        self.spend(ACCESS_BYTES, &top)?;
         let mut entries = BTreeMap::new();
         let mut size = 0;
         let mut unlisted = vec![String::new()];
@@ -220,10 +273,14 @@ impl<'a> Scope<'a> {
                 let member = join(&top, &relative);
                 let entry = match self.files.kind(&member)? {
                     FileKind::Directory => {
+                        self.spend(ACCESS_BYTES, &member)?;
                         unlisted.push(format!("{relative}/"));
                         Entry::Directory
                     }
-                    FileKind::Link(target) => Entry::Link(target),
+                    FileKind::Link(target) => {
+                        self.spend(ACCESS_BYTES + target.len(), &member)?;
+                        Entry::Link(target)
+                    }
                     FileKind::File { is_executable } => {
                         let bytes = self.read(&member, Sealed::BYTES_MAX + 1)?;
                         size += bytes.len();

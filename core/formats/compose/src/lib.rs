@@ -6,6 +6,7 @@
 //!
 //! [`sealing`] prepares `sealedEnv` and `sealedFiles` for encryption, in any definition.
 
+mod budget;
 mod files;
 mod load;
 mod node;

@@ -1,6 +1,7 @@
 //! The values of Compose files, each with its place.
 
 use crate::files::join;
+use crate::load::Variables;
 use crate::remark::{Remark, excerpt};
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -14,7 +15,7 @@ pub(crate) struct Origin {
     /// Where its relative paths start.
     pub directory: String,
     /// The variables that its values see.
-    pub variables: Rc<BTreeMap<String, String>>,
+    pub variables: Rc<Variables>,
 }
 
 #[derive(Clone, Debug)]
@@ -77,6 +78,17 @@ impl Node {
             return None;
         };
         keys.get(key).filter(|node| !node.is_null())
+    }
+
+    /// The values of the map under `key`.
+    pub fn values_of_mut(&mut self, key: &str) -> Vec<&mut Node> {
+        let Value::Map(keys) = &mut self.value else {
+            return Vec::new();
+        };
+        match keys.get_mut(key).map(|node| &mut node.value) {
+            Some(Value::Map(inner)) => inner.values_mut().collect(),
+            _ => Vec::new(),
+        }
     }
 
     pub fn remove(&mut self, key: &str) -> Option<Node> {
@@ -178,6 +190,7 @@ impl Node {
     pub fn unknown<'a>(&self, key: &str, known: impl Iterator<Item = &'a str>) -> Remark {
         let key = excerpt(key);
         let nearest = known
+            .filter(|name| name.len().abs_diff(key.len()) <= 2)
             .map(|name| (strsim::osa_distance(&key, name), name))
             .min();
         match nearest {

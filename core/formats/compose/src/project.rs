@@ -26,6 +26,8 @@ pub struct Project {
     pub builds: Vec<Build>,
     /// What is ignored, or differs from Docker.
     pub notes: Vec<Remark>,
+    /// What will behave differently than in the running version, although the file may be the same.
+    pub changes: Vec<Remark>,
     /// What keeps the project from running.
     pub refusals: Vec<Remark>,
     /// For the paths of native keys, as in a scheduler's errors: their places, each with advice.

@@ -1,5 +1,6 @@
 //! Refusals and notes, with their places.
 
+use std::borrow::Cow;
 use std::fmt;
 
 /// What the reader says about one key. It is shown as `FILE:LINE: KEY: TEXT`.
@@ -35,4 +36,10 @@ impl std::error::Error for Remark {}
 /// The start of a user's text, for a message.
 pub(crate) fn excerpt(text: &str) -> String {
     text.chars().take(100).collect()
+}
+
+/// A user's text as one word of a shell, for a flag that a message suggests.
+pub(crate) fn quoted(word: &str) -> Cow<'_, str> {
+    let quoter = shlex::Quoter::new().allow_nul(true);
+    quoter.quote(word).expect("only NUL can be refused")
 }

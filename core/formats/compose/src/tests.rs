@@ -1,5 +1,7 @@
 //! What becomes of projects. `tepui-project` compares the reading of their files with Compose's.
 
+mod meaning;
+
 use crate::{Deployed, FileError, FileKind, Files, Options, Project, Scope, sealing};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -310,7 +312,9 @@ fn every_input_has_a_limit() {
     let circle = read(&[("compose.yaml", &web("extends: web"))]).unwrap_err();
     assert!(circle.contains("circle"), "{circle}");
     let large = "a".repeat(400 << 10);
-    let repeated = web(&format!("env_file: [{}]", ["a"; 100].join(", ")));
+    let repeated =
+        Vec::from_iter((0..100).map(|index| format!("s{index}: {{image: a, env_file: a}}")));
+    let repeated = format!("services: {{{}}}", repeated.join(", "));
     let total = read(&[("compose.yaml", &repeated), ("a", &format!("#{large}"))]).unwrap_err();
     assert!(total.contains("32 MiB"), "{total}");
     let upload = read(&[

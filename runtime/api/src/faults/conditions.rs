@@ -8,7 +8,7 @@ use crate::model::{
 };
 use crate::query::start;
 use crate::schedulers::{Api, absent_schedulers, are_overdue};
-use crate::text::{counted, separated, shortened};
+use crate::text::{command, counted, separated, shortened};
 use crate::time::{MINUTE, Moment, span};
 
 /// The replica lag, in log positions, at which a master would be slow to take over.
@@ -283,9 +283,9 @@ fn framework_away(cluster: &Cluster, now: Moment, found: &mut Finder) {
         }
         if has_lost_its_name(cluster, framework) {
             text += &format!(
-                ". If a restore of the masters has replaced it, `tepui teardown {}` frees its \
-                 resources and volumes",
-                framework.id
+                ". If a restore of the masters has replaced it, `{}` frees its resources and \
+                 volumes",
+                command(["teardown", &framework.id.to_string()])
             );
         }
         let at = (

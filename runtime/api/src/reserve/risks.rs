@@ -6,7 +6,7 @@ use crate::faults::notes::SINGLE_POINT;
 use crate::link;
 use crate::model::Cluster;
 use crate::query::start;
-use crate::text::counted;
+use crate::text::{command, counted};
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use tepui_capacity::impact::{Finding, Lasts, LostData, Stop, Subject};
@@ -143,7 +143,8 @@ impl From<Finding> for FindingRow {
 
 fn of_capacity(risk: &Risk) -> Option<FindingRow> {
     let missing: usize = risk.unplaced.iter().map(|(_, count)| count).sum();
-    let rehearsal = format!("`tepui rehearse --lose={}`", risk.unit.selector);
+    let lose = format!("--lose={}", risk.unit.selector);
+    let rehearsal = format!("`{}`", command(["rehearse", &lose]));
     let (text, remedy) = if risk.is_uncertain {
         let text = String::from("Cannot tell whether all lost instances fit elsewhere.");
         (text, format!("{rehearsal} simulates it."))

@@ -5,6 +5,7 @@ use super::Api;
 use crate::answer::Context;
 use crate::answer::Refusal;
 use crate::model::Cluster;
+use crate::text::command;
 use crate::time::{Moment, SECOND};
 
 /// How long a scheduler may take to find a new leader.
@@ -45,8 +46,9 @@ impl AbsentScheduler<'_> {
         let AbsentScheduler { name, stored, api } = self;
         format!(
             "The scheduler of {name} has not connected since the last election. Start it again. If \
-             its {} are no longer needed, `tepui forget-scheduler {stored}` deletes them",
-            api.things()
+             its {} are no longer needed, `{}` deletes them",
+            api.things(),
+            command(["forget-scheduler", stored])
         )
     }
 

@@ -3,6 +3,7 @@
 mod access;
 mod balancer;
 mod chronos;
+mod compose;
 mod definitions;
 mod discovery;
 mod failover;

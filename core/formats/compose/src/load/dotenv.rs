@@ -1,103 +1,119 @@
 //! Reads `.env` and `env_file`.
 
-use super::interpolate::{Lookup, interpolate};
+use super::interpolate::{Lookup, Variables, interpolate};
+use crate::budget::{VALUE_BYTES, lookups};
 use crate::remark::Remark;
-use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::str::Chars;
 
-/// The most bytes in all values of one file.
+/// The most bytes in all variables of one file.
 const BYTES_MAX: usize = 4 << 20;
 
-/// Adds the variables in `text` to `variables`. In a value, those of `outer` take precedence over
-/// earlier ones. With `is_raw`, values are taken as they are written.
+// No message quotes a line, which may have a password.
+const NO_ASSIGNMENT: &str = "must be NAME=VALUE. Put a value of several lines in quotes";
+const LONE_CR: &str = "has a line that ends with CR alone. Save the file with LF or CRLF";
+const NO_TEXT: &str = "has a NUL, or is not UTF-8. Save the file as UTF-8";
+const TOO_LARGE: &str = "makes the variables of this file larger than 4 MiB. Remove some";
+
+/// Adds the variables in `text` to `variables`, and returns their cost in bytes. In a value, those
+/// of `outer` take precedence over earlier ones. With `is_raw`, values are taken literally.
 pub(crate) fn read(
     file: &str,
     text: &str,
     is_raw: bool,
     outer: Lookup<'_>,
-    variables: &mut BTreeMap<String, String>,
-) -> Result<(), Remark> {
+    variables: &mut Variables,
+) -> Result<usize, Remark> {
     let text = text.replace("\r\n", "\n");
-    let mut rest = text.as_str();
+    let mut rest = text.trim_start();
     let mut bytes = 0;
-    loop {
-        rest = rest.trim_start();
+    while !rest.is_empty() {
         let start = text.len() - rest.len();
-        let (line, after) = rest.split_once('\n').unwrap_or((rest, ""));
-        if line.is_empty() {
-            return Ok(());
-        }
-        if line.starts_with('#') {
-            rest = after;
-            continue;
-        }
-        // The message must not quote the line, which may have a password.
-        let invalid = |key: &str, why: &dyn ToString| Remark {
+        let invalid = |key: &str, why: &str| Remark {
             file: file.into(),
             line: 1 + text[..start].matches('\n').count(),
             key: key.into(),
-            text: why.to_string(),
+            text: why.into(),
         };
-        let (written, value) = line
-            .split_once(['=', ':'])
-            .map_or((line, None), |(name, _)| {
-                (name, Some(&rest[name.len() + 1..]))
-            });
-        let name = written
-            .strip_prefix("export")
-            .filter(|name| name.starts_with([' ', '\t']));
-        let name = name.unwrap_or(written).trim();
-        if name.is_empty()
-            || !name
-                .chars()
-                .all(|c| c.is_alphanumeric() || "_.-[]".contains(c))
-        {
-            return Err(invalid(
-                "",
-                &"must be NAME=VALUE. Put a value of several lines in quotes",
-            ));
+        if rest.starts_with('#') {
+            let (_, after) = line(rest).map_err(|why| invalid("", why))?;
+            rest = after.trim_start();
+            continue;
         }
-        let (value, after) = match value {
+        let (written, after) = rest.split_at(rest.find(['=', ':', '\n']).unwrap_or(rest.len()));
+        let name = name(written).map_err(|why| invalid("", why))?;
+        let (value, after) = match after.strip_prefix(['=', ':']) {
             None => (outer(name, true), after),
-            Some(_) if is_raw => (Some(line[written.len() + 1..].to_owned()), after),
-            Some(value) => {
-                let (template, after) =
-                    template(value).ok_or_else(|| invalid(name, &"has no closing quote"))?;
+            Some(after) if is_raw => {
+                let (value, after) = line(after).map_err(|why| invalid(name, why))?;
+                (Some(Rc::from(value)), after)
+            }
+            Some(after) => {
+                let (template, after) = template(after).map_err(|why| invalid(name, why))?;
+                bytes += lookups(&template);
                 let mut lookup = |name: &str, has_default: bool| {
                     let earlier = variables.get(name);
                     outer(name, has_default || earlier.is_some()).or_else(|| earlier.cloned())
                 };
-                (
-                    Some(interpolate(&template, &mut lookup).map_err(|why| invalid(name, &why))?),
-                    after,
-                )
+                let value = interpolate(&template, &mut lookup)
+                    .map_err(|why| invalid(name, &why.to_string()))?;
+                (Some(Rc::from(value)), after)
             }
         };
-        bytes += value.as_ref().map_or(0, String::len);
+        bytes += VALUE_BYTES + name.len() + value.as_deref().map_or(0, str::len);
         if bytes > BYTES_MAX {
-            return Err(invalid(
-                name,
-                &"makes the values of this file larger than 4 MiB",
-            ));
+            return Err(invalid(name, TOO_LARGE));
         }
-        variables.extend(value.map(|value| (name.to_owned(), value)));
-        rest = after;
+        if let Some(value) = value {
+            if value.contains('\0') {
+                return Err(invalid(name, NO_TEXT));
+            }
+            variables.insert(name.to_owned(), value);
+        }
+        rest = after.trim_start();
+    }
+    Ok(bytes)
+}
+
+/// The rest of the current line, and the text after it.
+fn line(text: &str) -> Result<(&str, &str), &'static str> {
+    let (line, after) = text.split_once('\n').unwrap_or((text, ""));
+    // Compose would take the following lines for a part of this one.
+    if line.trim_end().contains('\r') {
+        return Err(LONE_CR);
+    }
+    Ok((line, after))
+}
+
+fn name(written: &str) -> Result<&str, &'static str> {
+    let exported = written
+        .strip_prefix("export")
+        .filter(|name| name.starts_with([' ', '\t']));
+    let name = exported.unwrap_or(written).trim();
+    let is_allowed = |c: char| c.is_alphanumeric() || "_.-[]".contains(c);
+    match name.chars().find(|c| !is_allowed(*c)) {
+        None if !name.is_empty() => Ok(name),
+        Some('\r') => Err(LONE_CR),
+        Some('\0') => Err(NO_TEXT),
+        _ => Err(NO_ASSIGNMENT),
     }
 }
 
 /// The value at the start of `text`, ready for interpolation, and the text after it.
-fn template(text: &str) -> Option<(String, &str)> {
+fn template(text: &str) -> Result<(String, &str), &'static str> {
+    const UNCLOSED: &str = "has no closing quote";
     let trimmed = text.trim_start_matches([' ', '\t']);
     let Some(quote) = trimmed.chars().next().filter(|c| matches!(c, '"' | '\'')) else {
-        let (line, after) = trimmed.split_once('\n').unwrap_or((trimmed, ""));
+        let (line, after) = line(trimmed)?;
         let value = line.split_once(" #").map_or(line, |(value, _)| value);
-        return Some((value.trim_end().into(), after));
+        return Ok((value.trim_end().into(), after));
     };
     let mut value = String::new();
     let mut characters = trimmed[1..].chars();
     loop {
-        match characters.next()? {
-            end if end == quote => return Some((value, characters.as_str())),
-            '\\' => match (quote, characters.next()?) {
+        match characters.next().ok_or(UNCLOSED)? {
+            end if end == quote => return Ok((value, characters.as_str())),
+            '\\' => match (quote, characters.next().ok_or(UNCLOSED)?) {
                 (_, escaped) if escaped == quote => value.push(quote),
                 ('"', 'n') => value.push('\n'),
                 ('"', 'r') => value.push('\r'),
@@ -106,6 +122,8 @@ fn template(text: &str) -> Option<(String, &str)> {
                 ('"', 'b') => value.push('\x08'),
                 ('"', 'f') => value.push('\x0c'),
                 ('"', 'v') => value.push('\x0b'),
+                // Without three octal digits, Compose drops the 0.
+                ('"', '0') => value.push(octal(&mut characters).unwrap_or('\\')),
                 ('"', '\\') => value.push('\\'),
                 ('"', '$') => value += "$$",
                 (_, '$') => value += "\\$$",
@@ -115,4 +133,15 @@ fn template(text: &str) -> Option<(String, &str)> {
             other => value.push(other),
         }
     }
+}
+
+/// Takes three octal digits, if they are next, as a character of Latin-1.
+fn octal(characters: &mut Chars<'_>) -> Option<char> {
+    let (digits, after) = characters.as_str().split_at_checked(3)?;
+    if digits.starts_with('+') {
+        return None;
+    }
+    let code = u8::from_str_radix(digits, 8).ok()?;
+    *characters = after.chars();
+    Some(code.into())
 }

@@ -1,6 +1,11 @@
 //! Replaces `$NAME` and `${NAME}`, with Compose's defaults and alternatives.
 
 use crate::remark::excerpt;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+/// Values by their names. They are shared, because a file can look a large one up very often.
+pub(crate) type Variables = BTreeMap<String, Rc<str>>;
 
 /// The deepest nesting of defaults.
 const DEPTH_MAX: usize = 32;
@@ -21,7 +26,7 @@ pub(crate) enum Error {
 }
 
 /// Returns a variable's value. The flag says whether the text has a value for an unset one.
-pub(crate) type Lookup<'a> = &'a mut dyn FnMut(&str, bool) -> Option<String>;
+pub(crate) type Lookup<'a> = &'a mut dyn FnMut(&str, bool) -> Option<Rc<str>>;
 
 pub(crate) fn interpolate(text: &str, lookup: Lookup<'_>) -> Result<String, Error> {
     nested(text, lookup, 0)
@@ -85,7 +90,7 @@ fn braced(inside: &str, lookup: Lookup<'_>, depth: usize) -> Result<String, Erro
         return Err(Error::Invalid);
     }
     if rest.is_empty() {
-        return Ok(lookup(name, false).unwrap_or_default());
+        return Ok(lookup(name, false).as_deref().unwrap_or_default().into());
     }
     let mut value = lookup(name, true);
     let rest = match rest.strip_prefix(':') {
@@ -96,7 +101,7 @@ fn braced(inside: &str, lookup: Lookup<'_>, depth: usize) -> Result<String, Erro
         None => rest,
     };
     match (rest.split_at_checked(1).ok_or(Error::Invalid)?, value) {
-        (("-" | "?", _), Some(value)) => Ok(value),
+        (("-" | "?", _), Some(value)) => Ok(value.to_string()),
         (("-", other), None) | (("+", other), Some(_)) => nested(other, lookup, depth),
         (("+", _), None) => Ok(String::new()),
         (("?", ""), None) => Err(Error::Required(name.into(), String::new())),

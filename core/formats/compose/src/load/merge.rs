@@ -1,23 +1,36 @@
 //! Combines the values of several files, or of a service and the one that it extends.
 
+use crate::files::join;
 use crate::node::{Node, Value};
 use crate::remark::Remark;
 use std::collections::{BTreeMap, BTreeSet};
 use tepui_documents::located::MergeTag;
 
-/// The lists that replace earlier ones, instead of extending them.
-const REPLACED: [&str; 3] = ["command", "entrypoint", "test"];
+/// The longest name that DNS allows.
+const HOST_BYTES_MAX: usize = 253;
 
-/// Merges `later` into `earlier`.
-pub(super) fn merge(earlier: &mut Node, later: Node) {
+/// Whether the value `later` at `path` replaces the earlier one, even if it is empty or a list.
+fn replaces(path: &[&str], later: &Node) -> bool {
+    let ["services", _, rest @ ..] = path else {
+        return false;
+    };
+    match rest {
+        ["command" | "entrypoint"]
+        | ["x-tepui", "command" | "entrypoint"]
+        | ["healthcheck", "test"]
+        | ["environment", _]
+        | ["build", "args", _] => true,
+        ["ulimits", _] => !later.is_map(),
+        _ => false,
+    }
+}
+
+/// Merges `later` into `earlier`, which are at `path` in the project. An empty value keeps the
+/// earlier one.
+pub(super) fn merge(path: &[&str], earlier: &mut Node, later: Node) {
     match (&mut earlier.value, later) {
-        (_, later) if later.tag.is_some() => *earlier = later,
-        (
-            Value::Map(_) | Value::List(_),
-            Node {
-                value: Value::Null, ..
-            },
-        ) => {}
+        (_, later) if later.tag.is_some() || replaces(path, &later) => *earlier = later,
+        (_, later) if later.is_null() => {}
         (
             Value::Map(own),
             Node {
@@ -27,10 +40,8 @@ pub(super) fn merge(earlier: &mut Node, later: Node) {
         ) => {
             for (key, node) in more {
                 match own.get_mut(&key) {
-                    Some(known) if !REPLACED.contains(&key.as_str()) || node.is_map() => {
-                        merge(known, node);
-                    }
-                    _ => drop(own.insert(key, node)),
+                    Some(known) => merge(&[path, &[key.as_str()]].concat(), known, node),
+                    None => drop(own.insert(key, node)),
                 }
             }
         }
@@ -66,6 +77,51 @@ fn outline(node: &Node) -> String {
     }
 }
 
+/// Leaves each service one mount for each target, and one `env_file` for each path. As in Compose,
+/// that is the last entry, in the position of the first.
+pub(super) fn keep_last_entries(project: &mut Node) {
+    for service in project.values_of_mut("services") {
+        let Value::Map(keys) = &mut service.value else {
+            continue;
+        };
+        for key in ["volumes", "tmpfs", "secrets", "configs", "env_file"] {
+            let Some(Value::List(items)) = keys.get_mut(key).map(|node| &mut node.value) else {
+                continue;
+            };
+            let mut positions = BTreeMap::new();
+            for item in std::mem::take(items) {
+                let position = match identity(key, &item) {
+                    Some(identity) => *positions.entry(identity).or_insert(items.len()),
+                    None => items.len(),
+                };
+                match items.get_mut(position) {
+                    Some(earlier) => *earlier = item,
+                    None => items.push(item),
+                }
+            }
+        }
+    }
+}
+
+/// What an entry of the list `key` stands for. `None` for an invalid one, which is refused later.
+fn identity(key: &str, item: &Node) -> Option<String> {
+    let field = |name: &str| item.text_of(name).ok().flatten();
+    let short = item.text().ok();
+    let directory = if key == "secrets" {
+        "/run/secrets"
+    } else {
+        "/"
+    };
+    let target = match (key, short) {
+        ("env_file", _) => return Some(item.path(short.or(field("path"))?)),
+        ("volumes", Some(text)) => text.split(':').nth(1).unwrap_or(text),
+        ("volumes", None) => field("target")?,
+        ("tmpfs", _) => short?.split(':').next()?,
+        _ => short.or(field("target")).or(field("source"))?,
+    };
+    Some(join(directory, target))
+}
+
 /// Removes the values with `!reset`, and forgets all tags, once they have had their effect.
 pub(super) fn apply_tags(node: &mut Node) {
     node.tag = None;
@@ -98,6 +154,7 @@ pub(super) fn normalise(service: &mut Node) -> Result<(), Remark> {
                     if key == "depends_on" {
                         let started = item.with(Value::Text("service_started".into()));
                         settings.insert("condition".into(), started);
+                        settings.insert("required".into(), item.with(Value::Text("true".into())));
                     }
                     names.insert(item.text()?.to_owned(), item.with(Value::Map(settings)));
                 }
@@ -106,6 +163,10 @@ pub(super) fn normalise(service: &mut Node) -> Result<(), Remark> {
             ("extra_hosts", Value::Map(names)) => {
                 let mut hosts = Vec::new();
                 for (name, addresses) in names {
+                    if name.len() > HOST_BYTES_MAX {
+                        let why = format!("must be a host name of at most {HOST_BYTES_MAX} bytes");
+                        return Err(addresses.remark(why));
+                    }
                     for address in addresses.items().unwrap_or(std::slice::from_ref(addresses)) {
                         hosts
                             .push(address.with(Value::Text(format!("{name}={}", address.text()?))));

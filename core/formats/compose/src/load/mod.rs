@@ -5,8 +5,10 @@ mod interpolate;
 mod merge;
 mod references;
 
+pub(crate) use interpolate::Variables;
 pub(crate) use merge::assignments;
 
+use crate::budget::{self, Budget, MAP_BYTES};
 use crate::files::{FileKind, Scope, join};
 use crate::node::{Node, Origin, Value};
 use crate::options::Options;
@@ -17,18 +19,10 @@ use std::rc::Rc;
 use tepui_documents::SyntaxError;
 use tepui_documents::located::{self, Located, Untyped};
 
-/// The most files that one project reads, counting each time that one is read.
+/// The most files that one project reads, counting each time that one is included.
 const FILES_MAX: usize = 200;
 
-/// The most bytes in the values of all files, with their variables and what they extend.
-const BYTES_MAX: usize = 32 << 20;
-
-/// What a value costs besides its text and its key.
-const NODE_BYTES: usize = 64;
-
 const PROJECT_NAME: &str = "COMPOSE_PROJECT_NAME";
-
-type Variables = Rc<BTreeMap<String, String>>;
 
 pub(crate) struct Model {
     /// The id of the project's group.
@@ -49,25 +43,25 @@ pub(crate) struct Model {
 pub(crate) struct Usage {
     pub set: BTreeSet<String>,
     /// Each with the place of its first use, and whether all uses have a default.
-    pub unset: BTreeMap<String, (Remark, bool)>,
+    pub unset: BTreeMap<String, (Node, bool)>,
 }
 
 impl Usage {
     /// Looks a variable up for the value `user`, and records that.
-    pub fn get(&mut self, user: &Node, name: &str, has_default: bool) -> Option<String> {
+    pub fn get(&mut self, user: &Node, name: &str, has_default: bool) -> Option<Rc<str>> {
         let value = user.origin.variables.get(name);
-        self.record(name, value.is_some(), has_default, || user.remark(""));
+        self.record(name, value.is_some(), has_default, user);
         value.cloned()
     }
 
-    fn record(&mut self, name: &str, is_set: bool, has_default: bool, place: impl Fn() -> Remark) {
+    fn record(&mut self, name: &str, is_set: bool, has_default: bool, place: &Node) {
         if is_set {
             self.set.insert(name.into());
         } else {
             let known = self
                 .unset
                 .entry(name.into())
-                .or_insert_with(|| (place(), true));
+                .or_insert_with(|| (place.with(Value::Null), true));
             known.1 &= has_default;
         }
     }
@@ -77,7 +71,9 @@ struct Loader<'a> {
     scope: &'a Scope<'a>,
     files: Vec<String>,
     usage: Usage,
-    bytes_left: usize,
+    budget: Budget,
+    /// The files that services have extended, by their paths.
+    bases: BTreeMap<String, Rc<Node>>,
     /// The files that are being included, outermost first.
     including: Vec<String>,
 }
@@ -87,7 +83,8 @@ pub(crate) fn load(path: &str, scope: &Scope<'_>, options: &Options) -> Result<M
         scope,
         files: Vec::new(),
         usage: Usage::default(),
-        bytes_left: BYTES_MAX,
+        budget: Budget::default(),
+        bases: BTreeMap::new(),
         including: Vec::new(),
     };
     let mut notes = Vec::new();
@@ -128,10 +125,10 @@ pub(crate) fn load(path: &str, scope: &Scope<'_>, options: &Options) -> Result<M
     if label.is_empty() {
         return Err(loader.about(path, &"the project needs a name: add `--project NAME`"));
     }
-    variables.insert(PROJECT_NAME.into(), name);
+    variables.insert(PROJECT_NAME.into(), name.into());
     let listed = variables
         .get("COMPOSE_PROFILES")
-        .map_or("", String::as_str)
+        .map_or("", |listed| &**listed)
         .split(',');
     let profiles = match &options.profiles[..] {
         [] => listed.map(|profile| profile.trim().to_owned()).collect(),
@@ -195,11 +192,12 @@ impl Loader<'_> {
     }
 
     /// The variables that the first files see.
-    fn variables_of_shell(
-        &mut self,
-        options: &Options,
-    ) -> Result<BTreeMap<String, String>, Remark> {
+    fn variables_of_shell(&mut self, options: &Options) -> Result<Variables, Remark> {
         let shell = &options.environment;
+        let shared = shell
+            .iter()
+            .map(|(name, value)| (name.clone(), Rc::from(&**value)));
+        let shared = Variables::from_iter(shared);
         let root = self.scope.root.clone();
         let mut chosen = options.env_files.clone();
         if let Some(listed) = shell.get("COMPOSE_ENV_FILES").filter(|_| chosen.is_empty()) {
@@ -211,9 +209,9 @@ impl Loader<'_> {
             .get("COMPOSE_DISABLE_ENV_FILE")
             .map(|text| text.to_ascii_lowercase());
         if chosen.is_empty() && matches!(disabled.as_deref(), Some("1" | "t" | "true")) {
-            return Ok(shell.clone());
+            return Ok(shared);
         }
-        self.variables(&root, &chosen, shell)
+        self.variables(&root, &chosen, &shared)
     }
 
     /// The variables of `outer`, and those in the files `chosen` or else in the directory's `.env`.
@@ -221,8 +219,8 @@ impl Loader<'_> {
         &mut self,
         directory: &str,
         chosen: &[String],
-        outer: &BTreeMap<String, String>,
-    ) -> Result<BTreeMap<String, String>, Remark> {
+        outer: &Variables,
+    ) -> Result<Variables, Remark> {
         let usual = [join(directory, ".env")];
         let paths = if chosen.is_empty() && self.finds(&usual[0])? {
             &usual[..]
@@ -233,25 +231,52 @@ impl Loader<'_> {
         for path in paths {
             let text = self
                 .scope
-                .chosen_text(path)
+                .variables(path, true)
                 .map_err(|why| self.about(path, &why))?;
-            let name = self.file_name(path);
-            let place = self.about(path, &"");
+            let place = self.open(path, directory, &Rc::default())?;
             let mut lookup = |name: &str, has_default| {
-                self.usage
-                    .record(name, outer.contains_key(name), has_default, || {
-                        place.clone()
-                    });
+                let is_set = outer.contains_key(name);
+                self.usage.record(name, is_set, has_default, &place);
                 outer.get(name).cloned()
             };
-            dotenv::read(&name, &text, false, &mut lookup, &mut variables)?;
-            self.usage
-                .unset
-                .retain(|name, _| !variables.contains_key(name));
-            self.files.push(name);
+            let name = &place.origin.name;
+            let bytes = dotenv::read(name, &text, false, &mut lookup, &mut variables)?;
+            self.budget.spend(bytes, &place)?;
+        }
+        for name in variables.keys() {
+            self.usage.unset.remove(name);
         }
         variables.extend(outer.clone());
         Ok(variables)
+    }
+
+    /// Counts a file as read, and returns the place of its start.
+    fn open(
+        &mut self,
+        path: &str,
+        directory: &str,
+        variables: &Rc<Variables>,
+    ) -> Result<Node, Remark> {
+        if self.files.len() >= FILES_MAX {
+            let why = format!(
+                "a project can read {FILES_MAX} files, and a file counts each time that it is \
+                 included. Combine some of them"
+            );
+            return Err(self.about(path, &why));
+        }
+        let origin = Origin {
+            name: self.file_name(path),
+            directory: directory.into(),
+            variables: Rc::clone(variables),
+        };
+        self.files.push(origin.name.clone());
+        Ok(Node {
+            value: Value::Null,
+            tag: None,
+            origin: Rc::new(origin),
+            line: 1,
+            key: "".into(),
+        })
     }
 
     /// The project's name, unless it is left to the directory.
@@ -259,26 +284,28 @@ impl Loader<'_> {
         &self,
         paths: &[String],
         texts: &[String],
-        variables: &BTreeMap<String, String>,
+        variables: &Variables,
         options: &Options,
     ) -> Result<Option<String>, Remark> {
-        let chosen = options.name.as_ref().or(variables.get(PROJECT_NAME));
+        let of_shell = variables.get(PROJECT_NAME).map(|name| &**name);
+        let chosen = options.name.as_deref().or(of_shell);
         if let Some(name) = chosen.filter(|name| !name.is_empty()) {
             return Ok(Some(name.trim_start_matches('/').into()));
         }
-        let mut found = None;
+        let mut found = String::new();
         for (path, text) in paths.iter().zip(texts) {
             for document in self.parse(path, text)? {
                 if let Untyped::Map(keys) = &document.value
                     && let Some(Untyped::Plain(name) | Untyped::Quoted(name)) =
                         keys.get("name").map(|one| &one.value)
                 {
-                    // An invalid variable is reported with the file's other values.
-                    found = interpolate(name, &mut |name, _| variables.get(name).cloned()).ok();
+                    found.clone_from(name);
                 }
             }
         }
-        Ok(found.filter(|name| !name.is_empty()))
+        // An invalid variable is reported with the file's other values.
+        let name = interpolate(&found, &mut |name, _| variables.get(name).cloned());
+        Ok(name.ok().filter(|name| !name.is_empty()))
     }
 
     fn parse(&self, path: &str, text: &str) -> Result<Vec<Located>, Remark> {
@@ -301,7 +328,7 @@ impl Loader<'_> {
         paths: &[String],
         texts: &[String],
         directory: &str,
-        variables: &Variables,
+        variables: &Rc<Variables>,
     ) -> Result<Node, Remark> {
         let mut merged: Option<Node> = None;
         for (path, text) in paths.iter().zip(texts) {
@@ -309,11 +336,18 @@ impl Loader<'_> {
             for mut document in self.documents(path, text, directory, variables)? {
                 self.include(&mut document)?;
                 self.extend_services(&mut document)?;
-                match &mut merged {
-                    Some(earlier) => merge::merge(earlier, document),
-                    None => merged = Some(document),
-                }
-                merged.iter_mut().for_each(merge::apply_tags);
+                merge::keep_last_entries(&mut document);
+                let mut combined = match merged.take() {
+                    Some(mut earlier) => {
+                        self.budget.spend(budget::size(&earlier), &document)?;
+                        merge::merge(&[], &mut earlier, document);
+                        earlier
+                    }
+                    None => document,
+                };
+                merge::apply_tags(&mut combined);
+                merge::keep_last_entries(&mut combined);
+                merged = Some(combined);
             }
             self.including.pop();
         }
@@ -326,17 +360,9 @@ impl Loader<'_> {
         path: &str,
         text: &str,
         directory: &str,
-        variables: &Variables,
+        variables: &Rc<Variables>,
     ) -> Result<Vec<Node>, Remark> {
-        if self.files.len() >= FILES_MAX {
-            return Err(self.about(path, &format!("a project can read {FILES_MAX} files")));
-        }
-        let origin = Rc::new(Origin {
-            name: self.file_name(path),
-            directory: directory.into(),
-            variables: Rc::clone(variables),
-        });
-        self.files.push(origin.name.clone());
+        let origin = self.open(path, directory, variables)?.origin;
         let mut documents = Vec::new();
         for written in self.parse(path, text)? {
             let mut document = self.convert(written, &origin, "")?;
@@ -344,24 +370,12 @@ impl Loader<'_> {
                 continue;
             }
             document.entries()?;
-            if let Value::Map(keys) = &mut document.value
-                && let Some(Node {
-                    value: Value::Map(services),
-                    ..
-                }) = keys.get_mut("services")
-            {
-                services.values_mut().try_for_each(merge::normalise)?;
+            for service in document.values_of_mut("services") {
+                merge::normalise(service)?;
             }
             documents.push(document);
         }
         Ok(documents)
-    }
-
-    fn spend(&mut self, bytes: usize, node: &Node) -> Result<(), Remark> {
-        let left = self.bytes_left.checked_sub(bytes);
-        self.bytes_left =
-            left.ok_or_else(|| node.remark("makes the project larger than 32 MiB"))?;
-        Ok(())
     }
 
     fn convert(
@@ -377,16 +391,20 @@ impl Loader<'_> {
             line: written.line,
             key: key.into(),
         };
-        self.spend(NODE_BYTES + key.len(), &node)?;
+        self.budget.spend(budget::overhead(&node), &node)?;
         node.value = match written.value {
             Untyped::Plain(text) if matches!(&*text, "" | "~" | "null" | "Null" | "NULL") => {
                 Value::Null
             }
-            Untyped::Plain(text) if !text.contains('$') => Value::Plain(text),
+            Untyped::Plain(text) if !text.contains('$') => {
+                self.budget.spend(text.len(), &node)?;
+                Value::Plain(text)
+            }
             Untyped::Plain(text) | Untyped::Quoted(text) => {
+                self.budget.spend(budget::lookups(&text), &node)?;
                 let mut lookup = |name: &str, has_default| self.usage.get(&node, name, has_default);
                 let text = interpolate(&text, &mut lookup).map_err(|why| node.remark(why))?;
-                self.spend(text.len(), &node)?;
+                self.budget.spend(text.len(), &node)?;
                 Value::Text(text)
             }
             Untyped::List(items) => {
@@ -396,6 +414,8 @@ impl Loader<'_> {
                 Value::List(items.collect::<Result<_, _>>()?)
             }
             Untyped::Map(keys) => {
+                let names: usize = keys.keys().map(String::len).sum();
+                self.budget.spend(MAP_BYTES + names, &node)?;
                 let mut converted = BTreeMap::new();
                 for (name, value) in keys {
                     let path = format!("{key}.{}", excerpt(&name));

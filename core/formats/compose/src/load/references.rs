@@ -1,6 +1,7 @@
 //! Follows `include` and `extends`.
 
-use super::{Loader, NODE_BYTES, merge};
+use super::{Loader, merge};
+use crate::budget::VALUE_BYTES;
 use crate::files::join;
 use crate::node::{Node, Value};
 use crate::remark::{Remark, excerpt};
@@ -15,11 +16,7 @@ const RESOURCES: [&str; 5] = ["services", "volumes", "networks", "secrets", "con
 impl Loader<'_> {
     /// Reads the local file that `reference` names. Returns its path and its text.
     fn follow(&self, reference: &Node) -> Result<(String, String), Remark> {
-        let written = reference.text()?;
-        if written.contains("://") || written.starts_with("git@") {
-            return Err(reference.remark("must be a local file: download it into the project"));
-        }
-        let path = reference.path(written);
+        let path = local_path(reference)?;
         let text = self
             .scope
             .text(&path)
@@ -42,7 +39,13 @@ impl Loader<'_> {
                     continue;
                 };
                 if let Some(later) = own.remove(kind) {
-                    merge::merge(&mut resources, later);
+                    for (name, resource) in later.entries()? {
+                        self.budget.spend(VALUE_BYTES, item)?;
+                        if resources.get(name).is_some() {
+                            self.budget.spend_on(resource)?;
+                        }
+                    }
+                    merge::merge(&[kind], &mut resources, later);
                 }
                 own.insert(kind.into(), resources);
             }
@@ -72,8 +75,15 @@ impl Loader<'_> {
         };
         let mut env_files = Vec::new();
         for reference in item.get("env_file").map_or(&[][..], one_or_many) {
-            env_files.push(self.follow(reference)?.0);
+            let path = local_path(reference)?;
+            // This refuses a file outside the project, at the place that names it.
+            let read = self.scope.variables(&path, false);
+            read.map_err(|why| reference.remark(why))?;
+            env_files.push(path);
         }
+        let inherited = item.origin.variables.keys();
+        let bytes = inherited.map(|name| VALUE_BYTES + name.len()).sum();
+        self.budget.spend(bytes, item)?;
         let variables = self.variables(&directory, &env_files, &item.origin.variables)?;
         self.project(&paths, &texts, &directory, &Rc::new(variables))
     }
@@ -98,7 +108,7 @@ impl Loader<'_> {
     }
 
     fn extended(&mut self, service: &Node, document: &Node, depth: usize) -> Result<Node, Remark> {
-        self.spend(size(service), service)?;
+        self.budget.spend_on(service)?;
         let mut own = service.clone();
         let Some(extends) = own.remove("extends") else {
             return Ok(own);
@@ -110,36 +120,45 @@ impl Loader<'_> {
             )));
         }
         let name = extends.required("service")?;
-        let mut others = Vec::new();
-        if let Some(reference) = extends.get("file") {
-            let (path, text) = self.follow(reference)?;
-            others = self.documents(
-                &path,
-                &text,
-                &join(&path, ".."),
-                &reference.origin.variables,
-            )?;
-        }
-        let document = others.first().unwrap_or(document);
+        let other = extends
+            .get("file")
+            .map(|file| self.base(file))
+            .transpose()?;
+        let document = other.as_deref().unwrap_or(document);
         let base = document.get("services").and_then(|all| all.get(name));
         let missing = || extends.remark(format!("there is no service {}", excerpt(name)));
         let mut combined = self.extended(base.ok_or_else(missing)?, document, depth + 1)?;
         merge::apply_tags(&mut combined);
-        merge::merge(&mut combined, own);
+        merge::merge(&["services", name], &mut combined, own);
         Ok(service.with(combined.value))
     }
+
+    /// The document of the file that `extends` names. It is read once for all services.
+    fn base(&mut self, reference: &Node) -> Result<Rc<Node>, Remark> {
+        let variables = &reference.origin.variables;
+        // An included project has its own variables, which give the file other values.
+        if let Some(known) = self.bases.get(&local_path(reference)?)
+            && Rc::ptr_eq(&known.origin.variables, variables)
+        {
+            return Ok(Rc::clone(known));
+        }
+        let (path, text) = self.follow(reference)?;
+        let documents = self.documents(&path, &text, &join(&path, ".."), variables)?;
+        let first = documents.into_iter().next();
+        let first = Rc::new(first.ok_or_else(|| reference.remark("has no services"))?);
+        self.bases.insert(path, Rc::clone(&first));
+        Ok(first)
+    }
+}
+
+fn local_path(reference: &Node) -> Result<String, Remark> {
+    let written = reference.text()?;
+    if written.contains("://") || written.starts_with("git@") {
+        return Err(reference.remark("must be a local file: download it into the project"));
+    }
+    Ok(reference.path(written))
 }
 
 fn one_or_many(node: &Node) -> &[Node] {
     node.items().unwrap_or(std::slice::from_ref(node))
-}
-
-fn size(node: &Node) -> usize {
-    NODE_BYTES
-        + match &node.value {
-            Value::Null => 0,
-            Value::Plain(text) | Value::Text(text) => text.len(),
-            Value::List(items) => items.iter().map(size).sum(),
-            Value::Map(keys) => keys.iter().map(|(key, node)| key.len() + size(node)).sum(),
-        }
 }

@@ -194,7 +194,7 @@ fn read(node: &Node, service: &Node, cx: &mut Context<'_>) -> Result<Build, Rema
         .origin
         .variables
         .get("DOCKER_DEFAULT_PLATFORM")
-        .map(String::as_str);
+        .map(|platform| &**platform);
     build.flags.extend(
         platform
             .or(usual)

@@ -1,13 +1,16 @@
 //! A service's variables, and the guard against variables that have gone missing.
 
+use super::scalars::as_compose_writes;
 use super::{Context, Draft};
+use crate::budget;
 use crate::files::FileKind;
-use crate::load::dotenv;
+use crate::load::{Variables, dotenv};
 use crate::node::{Node, Value};
 use crate::project::VARIABLES_LABEL;
-use crate::remark::Remark;
+use crate::remark::{Remark, quoted};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 pub(super) fn apply(draft: &mut Draft, cx: &mut Context<'_>) -> Result<(), Remark> {
     let service = draft.node.clone();
@@ -28,7 +31,10 @@ pub(super) fn apply(draft: &mut Draft, cx: &mut Context<'_>) -> Result<(), Remar
     if let Some(origin) = service.get("environment").or(service.get("env_file"))
         && !variables.is_empty()
     {
-        draft.set("sealedEnv", json!(variables), origin);
+        let texts = variables
+            .iter()
+            .map(|(name, value)| (name.as_str(), &**value));
+        draft.set("sealedEnv", texts.collect(), origin);
     }
     Ok(())
 }
@@ -38,9 +44,14 @@ pub(super) fn value(
     name: &str,
     node: &Node,
     cx: &mut Context<'_>,
-) -> Result<Option<String>, Remark> {
+) -> Result<Option<Rc<str>>, Remark> {
     match &node.value {
-        Value::Null => Ok(cx.usage.get(node, name, true)),
+        Value::Null => {
+            let value = cx.usage.get(node, name, true);
+            cx.budget
+                .spend(value.as_deref().map_or(0, str::len), node)?;
+            Ok(value)
+        }
         Value::Plain(text) => {
             let converted = as_compose_writes(text);
             if converted
@@ -49,61 +60,23 @@ pub(super) fn value(
             {
                 cx.note(
                     node,
-                    "changes its spelling, because Compose reads it as a number or a boolean. \
-                     Put it in quotes to keep it",
+                    "changes its spelling, because Compose reads it as a number, a boolean or a \
+                     date. Put it in quotes to keep it",
                 );
             }
-            Ok(Some(converted.unwrap_or_else(|| text.clone())))
+            Ok(Some(converted.as_deref().unwrap_or(text).into()))
         }
         _ => Ok(Some(node.text()?.into())),
     }
 }
 
-/// What a program has always got under Compose for an unquoted number or boolean.
-fn as_compose_writes(text: &str) -> Option<String> {
-    if matches!(text, "True" | "TRUE" | "False" | "FALSE") {
-        return Some(text.to_ascii_lowercase());
-    }
-    if !text.starts_with(|c: char| c.is_ascii_digit() || "+-.".contains(c)) {
-        return None;
-    }
-    let plain = text.replace('_', "");
-    let digits = plain.trim_start_matches(['+', '-']);
-    let (radix, body) = match digits.as_bytes() {
-        [b'0', b'x' | b'X', ..] => (16, &digits[2..]),
-        [b'0', b'o' | b'O', ..] => (8, &digits[2..]),
-        [b'0', b'b' | b'B', ..] => (2, &digits[2..]),
-        [b'0', _, ..] => (8, digits),
-        _ => (10, digits),
-    };
-    if let Ok(number) = u64::from_str_radix(body, radix)
-        && plain.len() <= digits.len() + 1
-    {
-        let sign = if plain.starts_with('-') && number != 0 {
-            "-"
-        } else {
-            ""
-        };
-        return Some(format!("{sign}{number}"));
-    }
-    let number: f64 = plain
-        .parse()
-        .ok()
-        .filter(|number: &f64| number.is_finite())?;
-    let scientific = format!("{number:e}");
-    let (mantissa, exponent) = scientific.split_once('e')?;
-    Some(match exponent.parse::<i32>().ok()? {
-        -4..6 => number.to_string(),
-        exponent => format!("{mantissa}e{exponent:+03}"),
-    })
-}
-
 fn read_file(
     item: &Node,
-    own: &BTreeMap<String, Option<String>>,
-    variables: &mut BTreeMap<String, String>,
+    own: &BTreeMap<String, Option<Rc<str>>>,
+    variables: &mut Variables,
     cx: &mut Context<'_>,
 ) -> Result<(), Remark> {
+    cx.budget.check()?;
     let written = if item.is_map() {
         item.only_keys(&["path", "required", "format"])?;
         item.required("path")?
@@ -114,12 +87,15 @@ fn read_file(
     let shown = cx.scope.shown(&path);
     if item.flag_of("required")? == Some(false) {
         if cx.scope.kind(&path) == Ok(FileKind::Missing) {
-            cx.usage.unset.insert(shown, (item.remark(""), true));
+            cx.usage.unset.insert(shown, (item.with(Value::Null), true));
             return Ok(());
         }
         cx.usage.set.insert(shown.clone());
     }
-    let text = cx.scope.text(&path).map_err(|why| item.remark(why))?;
+    let text = cx
+        .scope
+        .variables(&path, false)
+        .map_err(|why| item.remark(why))?;
     let name = shown.trim_prefix("./").to_owned();
     let mut lookup = |name: &str, has_default: bool| {
         let of_service = own.get(name).cloned().flatten();
@@ -127,13 +103,16 @@ fn read_file(
             .get(item, name, has_default || of_service.is_some())
             .or(of_service)
     };
-    dotenv::read(
+    let read = dotenv::read(
         &name,
         &text,
         item.text_of("format")? == Some("raw"),
         &mut lookup,
         variables,
-    )?;
+    );
+    // Each service would read the file again, and report the same mistake.
+    let bytes = read.inspect_err(|mistake| cx.budget.stop(mistake))?;
+    cx.budget.spend(bytes, item)?;
     if !cx.files.contains(&name) {
         cx.files.push(name);
     }
@@ -150,26 +129,29 @@ pub(super) fn record_variables(drafts: &mut [Draft], cx: &mut Context<'_>) {
         .filter_map(|app| app["labels"][VARIABLES_LABEL].as_str());
     let had = BTreeSet::from_iter(labels.flat_map(|names| names.split(',')));
     for (name, (place, has_default)) in &cx.usage.unset {
-        let remark = |text: String| Remark {
-            text,
-            ..place.clone()
-        };
+        if let Err(refusal) = cx.budget.spend(budget::overhead(place), place) {
+            return cx.refusals.push(refusal);
+        }
         if had.contains(name.as_str())
             && !cx.usage.set.contains(name)
             && !cx.options.may_be_unset.contains(name)
         {
-            cx.refusals.push(remark(format!(
+            cx.refusals.push(place.remark(format!(
                 "the running version had {name}, which is missing now. Provide it again, or \
-                 confirm with `--unset {name}`"
+                 confirm with `--unset {}`",
+                quoted(name)
             )));
         } else if !has_default {
-            cx.notes.push(remark(format!(
+            cx.notes.push(place.remark(format!(
                 "the variable {name} is not set, and counts as empty"
             )));
         }
     }
     let names = Vec::from_iter(cx.usage.set.iter().map(String::as_str)).join(",");
     for draft in drafts.iter_mut().filter(|_| !names.is_empty()) {
+        if let Err(refusal) = cx.budget.spend(names.len(), &draft.node) {
+            return cx.refusals.push(refusal);
+        }
         draft.app["labels"][VARIABLES_LABEL] = json!(names);
     }
 }

@@ -10,21 +10,27 @@ mod names;
 mod order;
 mod ports;
 mod resources;
+mod restart;
+mod scalars;
 mod settings;
 mod storage;
 
 pub(crate) use names::label;
 
+use crate::budget::Budget;
 use crate::files::Scope;
 use crate::load::{Model, Usage};
 use crate::node::Node;
 use crate::options::Options;
 use crate::project::{Deployed, Project, Service};
-use crate::remark::Remark;
+use crate::remark::{Remark, quoted};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 const SERVICES_MAX: usize = 500;
+
+/// What an entry of a service costs if it is looked for on the disk, or among all services.
+const LOOKUP_BYTES: usize = 4 << 10;
 
 /// One service on its way to an app.
 struct Draft {
@@ -75,8 +81,10 @@ struct Context<'a> {
     options: &'a Options,
     deployed: &'a Deployed,
     usage: Usage,
+    budget: Budget,
     files: Vec<String>,
     notes: Vec<Remark>,
+    changes: Vec<Remark>,
     refusals: Vec<Remark>,
 }
 
@@ -126,6 +134,8 @@ pub(crate) fn translate(
         options,
         deployed,
         usage: model.usage.clone(),
+        budget: Budget::default(),
+        changes: Vec::new(),
         files: model.files.clone(),
         notes: model.notes.clone(),
         refusals: Vec::new(),
@@ -135,6 +145,10 @@ pub(crate) fn translate(
     let drafted = drafts(cx);
     let mut drafts = cx.check(drafted).unwrap_or_default();
     order::add_pre_start(&mut drafts, cx);
+    let paid = drafts.iter().try_for_each(|draft| pay_for(draft, cx));
+    if cx.check(paid).is_none() {
+        drafts.clear();
+    }
     for draft in &mut drafts {
         for part in [
             keys::of_service,
@@ -153,7 +167,7 @@ pub(crate) fn translate(
     ports::apply(&mut drafts, cx);
     environment::record_variables(&mut drafts, cx);
     for draft in &mut drafts {
-        for part in [health::apply, extension::apply] {
+        for part in [health::apply, extension::apply, restart::apply] {
             let applied = part(draft, cx);
             cx.check(applied);
         }
@@ -184,9 +198,28 @@ pub(crate) fn translate(
         services,
         builds,
         notes: in_order(std::mem::take(&mut cx.notes)),
+        changes: std::mem::take(&mut cx.changes),
         refusals: in_order(std::mem::take(&mut cx.refusals)),
         origins,
     }
+}
+
+/// Pays for the work that a service's own keys cause.
+fn pay_for(draft: &Draft, cx: &mut Context<'_>) -> Result<(), Remark> {
+    cx.budget.spend_on(&draft.node)?;
+    for key in ["volumes", "secrets", "configs", "env_file", "links"] {
+        // A value of another type is refused where it is read.
+        let count = draft.node.items_of(key).unwrap_or_default().len();
+        cx.budget.spend(count * LOOKUP_BYTES, &draft.node)?;
+    }
+    let networks = cx.model.root.get("networks");
+    let joined = draft.node.entries_of("networks").unwrap_or_default();
+    for name in joined.iter().map(|(name, _)| *name).chain(["default"]) {
+        if let Some(network) = networks.and_then(|all| all.get(name)) {
+            cx.budget.spend_on(network)?;
+        }
+    }
+    Ok(())
 }
 
 /// Sorts remarks by their places. A key that services share by an anchor is named once.
@@ -214,14 +247,17 @@ fn drafts(cx: &mut Context<'_>) -> Result<Vec<Draft>, Remark> {
         }
         if is_active {
             drafts.push(draft(name, node.clone()));
+            continue;
+        }
+        let flag = format!("--profile {}", quoted(profiles[0].text()?));
+        let id = format!("{}/{}", model.id, names::app_name(name));
+        if cx.deployed.apps.contains_key(&id) {
+            cx.refusals.push(node.remark(format!(
+                "is deployed, but its profile is not active. To keep it, add `{flag}`. To remove \
+                 it, run `tepui destroy {id}` first"
+            )));
         } else {
-            cx.note(
-                node,
-                format!(
-                    "is left out. To run it, add `--profile {}`",
-                    profiles[0].text()?
-                ),
-            );
+            cx.note(node, format!("is left out. To run it, add `{flag}`"));
         }
     }
     if drafts.is_empty() {

@@ -1,6 +1,6 @@
 //! Reads a service's `volumes`, `secrets` and `configs`.
 
-use super::Context;
+use super::{Context, Draft};
 use crate::files::join;
 use crate::node::{Node, Value};
 use crate::project::{Mount, Source};
@@ -149,6 +149,7 @@ pub(super) enum Granted {
 pub(super) fn granted(
     kind: &str,
     item: &Node,
+    draft: &Draft,
     cx: &mut Context<'_>,
 ) -> Result<(String, Granted), Remark> {
     let name = if item.is_map() {
@@ -168,13 +169,11 @@ pub(super) fn granted(
         .map(mode)
         .transpose()?
         .map(|mode| mode & 0o777);
-    let chosen_owner = match (item.text_of("uid")?, item.text_of("gid")?) {
-        (None, None) => String::new(),
-        (user, group) => format!("{}:{}", user.unwrap_or("0"), group.unwrap_or("0")),
-    };
+    let chosen_owner = owner(item, chosen_mode, draft, cx)?;
     let source = cx.model.root.get(kind).and_then(|all| all.get(name));
     let source = source
         .ok_or_else(|| item.remark(format!("the top-level {kind} have no {}", excerpt(name))))?;
+    cx.budget.spend_on(source)?;
     source.only_keys(&[
         "file",
         "content",
@@ -215,7 +214,10 @@ pub(super) fn granted(
         sealing::read(&file.path(file.text()?), cx.scope).map_err(|why| file.remark(why))?
     } else if let Some(variable) = source.get("environment") {
         let value = cx.usage.get(variable, variable.text()?, true);
-        text(&value.ok_or_else(|| variable.remark("is not set. Set it in the shell or in .env"))?)
+        let unset = || variable.remark("is not set. Set it in the shell or in .env");
+        let value = value.ok_or_else(unset)?;
+        cx.budget.spend(value.len(), item)?;
+        text(&value)
     } else {
         text(
             source
@@ -229,4 +231,35 @@ pub(super) fn granted(
         *owner = chosen_owner;
     }
     Ok((target, Granted::Own(mounted)))
+}
+
+/// The owner of a secret or a config, which is empty for root. Without `uid`, a file that root
+/// alone could read belongs to the service's user.
+fn owner(
+    item: &Node,
+    mode: Option<u32>,
+    draft: &Draft,
+    cx: &mut Context<'_>,
+) -> Result<String, Remark> {
+    let uid = item.text_of("uid")?;
+    let gid = item.text_of("gid")?;
+    let readers = if gid.is_some() { 0o044 } else { 0o004 };
+    if uid.is_none() && mode.is_some_and(|mode| mode & readers == 0) {
+        let user = draft.native("user").or(draft.node.get("user"));
+        let user = user.map_or(Ok(""), Node::text)?;
+        match (user.split(':').next().unwrap_or_default(), gid) {
+            ("", _) => cx.note(
+                item,
+                "can be read only by root. If the image runs as another user, set `uid` here, or \
+                 `user` in the service",
+            ),
+            ("0" | "root", _) => {}
+            (name, Some(gid)) => return Ok(format!("{name}:{gid}")),
+            (_, None) => return Ok(user.into()),
+        }
+    }
+    Ok(match (uid, gid) {
+        (None, None) => String::new(),
+        (uid, gid) => format!("{}:{}", uid.unwrap_or("0"), gid.unwrap_or("0")),
+    })
 }

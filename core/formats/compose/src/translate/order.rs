@@ -27,13 +27,17 @@ const INHERITED: [&str; 13] = [
 pub(super) fn add_pre_start(drafts: &mut Vec<Draft>, cx: &mut Context<'_>) {
     let mut steps = Vec::new();
     for draft in drafts.iter_mut() {
-        let added = pre_start(draft, &mut steps);
+        let added = pre_start(draft, &mut steps, cx);
         cx.check(added);
     }
     drafts.extend(steps);
 }
 
-fn pre_start(draft: &mut Draft, steps: &mut Vec<Draft>) -> Result<(), Remark> {
+fn pre_start(
+    draft: &mut Draft,
+    steps: &mut Vec<Draft>,
+    cx: &mut Context<'_>,
+) -> Result<(), Remark> {
     const STEPS_MAX: usize = 20;
     let Some(list) = draft.node.remove("pre_start") else {
         return Ok(());
@@ -54,6 +58,7 @@ fn pre_start(draft: &mut Draft, steps: &mut Vec<Draft>) -> Result<(), Remark> {
         if let Some(node) = hook.get("per_replica").filter(|node| !node.is_unset()) {
             return Err(node.remark("is not supported: a step runs once for all replicas"));
         }
+        cx.budget.spend_on(&draft.node)?;
         let inherited = INHERITED
             .iter()
             .filter_map(|key| Some((String::from(*key), draft.node.get(key)?.clone())));
@@ -106,18 +111,45 @@ fn variables(node: &Node) -> Result<BTreeMap<String, Node>, Remark> {
     }
 }
 
+/// The services of the active profiles, and what others need of them.
+struct Dependencies {
+    /// The index of each service's draft, by its name.
+    indices: BTreeMap<String, usize>,
+    /// For each awaited service, whether any other service requires it.
+    is_required: BTreeMap<usize, bool>,
+}
+
 pub(super) fn apply(drafts: &mut [Draft], cx: &mut Context<'_>) {
+    let names = drafts.iter().map(|draft| draft.facts.name.clone());
+    let mut all = Dependencies {
+        indices: names.zip(0..).collect(),
+        is_required: BTreeMap::new(),
+    };
     for index in 0..drafts.len() {
-        let added = dependencies(index, drafts, cx);
+        let added = dependencies(index, drafts, &mut all, cx);
         cx.check(added);
     }
-    for draft in drafts {
-        let applied = restart_policy(draft, cx);
-        cx.check(applied);
+    // As in Compose, the failure of a service fails the project if any other service requires it.
+    for (index, is_required) in all.is_required {
+        let draft = &mut drafts[index];
+        let has_canaries = draft.native("rollout").and_then(|all| all.get("canaries"));
+        match has_canaries.cloned() {
+            _ if is_required => {}
+            Some(node) => cx.note(
+                &node,
+                "make this service required, despite `required: false`",
+            ),
+            None => draft.app["optional"] = json!(true),
+        }
     }
 }
 
-fn dependencies(index: usize, drafts: &mut [Draft], cx: &mut Context<'_>) -> Result<(), Remark> {
+fn dependencies(
+    index: usize,
+    drafts: &mut [Draft],
+    all: &mut Dependencies,
+    cx: &mut Context<'_>,
+) -> Result<(), Remark> {
     let service = drafts[index].node.clone();
     let mut edges = BTreeMap::new();
     for link in service.items_of("links")? {
@@ -144,8 +176,9 @@ fn dependencies(index: usize, drafts: &mut [Draft], cx: &mut Context<'_>) -> Res
                 cx,
             );
         }
-        let Some(other) = drafts.iter_mut().find(|other| other.facts.name == name) else {
-            if edge.flag_of("required")? == Some(false) {
+        let is_required = edge.flag_of("required")?.unwrap_or(true);
+        let Some(&position) = all.indices.get(name) else {
+            if !is_required {
                 continue;
             }
             return Err(edge.remark(format!(
@@ -153,6 +186,8 @@ fn dependencies(index: usize, drafts: &mut [Draft], cx: &mut Context<'_>) -> Res
                 excerpt(name)
             )));
         };
+        *all.is_required.entry(position).or_default() |= is_required;
+        let other = &mut drafts[position];
         match state {
             "completed" => other.set("step", json!(true), edge),
             // Without a `healthcheck`, this means the image's own. `health::apply` completes it.
@@ -166,48 +201,6 @@ fn dependencies(index: usize, drafts: &mut [Draft], cx: &mut Context<'_>) -> Res
         drafts[index]
             .origins
             .insert("/dependsOn".into(), node.remark(""));
-    }
-    Ok(())
-}
-
-/// `restart: "no"` is mostly written for servers, so those are restarted after a failure too.
-fn restart_policy(draft: &mut Draft, cx: &mut Context<'_>) -> Result<(), Remark> {
-    let policy = draft
-        .node
-        .get("deploy")
-        .and_then(|deploy| deploy.get("restart_policy"));
-    for (_, node) in policy
-        .map_or(Ok(Vec::new()), Node::settings)?
-        .iter()
-        .filter(|(key, _)| *key != "condition")
-    {
-        cx.note(
-            node,
-            "is ignored: restarts are delayed by a growing backoff, without a limit",
-        );
-    }
-    let chosen = policy
-        .and_then(|policy| policy.get("condition"))
-        .or(draft.node.get("restart"));
-    let Some(node) = chosen.filter(|_| !draft.is_step()).cloned() else {
-        return Ok(());
-    };
-    match node.text()? {
-        "" | "always" | "unless-stopped" | "any" => return Ok(()),
-        "on-failure" => {}
-        text if matches!(text, "no" | "false" | "none") || text.starts_with("on-failure:") => {
-            cx.note(
-                &node,
-                "after an exit with 0, the service runs again only when it changes. After a \
-                 failure, it is always restarted",
-            );
-        }
-        _ => return Err(node.remark("must be no, always, on-failure or unless-stopped")),
-    }
-    if draft.app["labels"]["TEPUI_EVERY_AGENT"].is_null() {
-        draft.set("restartPolicy", json!("on-failure"), &node);
-    } else {
-        cx.note(&node, "is ignored: a global service is always restarted");
     }
     Ok(())
 }

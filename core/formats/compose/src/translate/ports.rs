@@ -1,16 +1,20 @@
 //! Published ports and domains.
 
 use super::{Context, Draft};
+use crate::budget;
 use crate::node::Node;
 use crate::options::DomainChoice;
 use crate::project::Port;
-use crate::remark::{Remark, excerpt};
+use crate::remark::{Remark, excerpt, quoted};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 /// The most ports of one service, with ranges expanded.
 const PORTS_MAX: usize = 1_000;
+
+/// What a port costs besides its entry, with its publication and its messages.
+const PORT_BYTES: usize = 1 << 10;
 
 /// The usual ports of databases, caches and brokers, which often run without a password.
 const DATABASES: [u16; 14] = [
@@ -111,7 +115,7 @@ fn decide(
         _ if is_loopback => "it is bound to loopback. `tepui exec` and the other services reach it",
         _ if draft.is_step() => "a step serves nothing",
         None => "it names no port of the host",
-        Some(number) => match question(port, number, &draft.facts.name) {
+        Some(number) => match question(port, number, &quoted(&draft.facts.name)) {
             None => return Some(number),
             Some(question) => {
                 cx.ask(node.remark(question));
@@ -190,7 +194,7 @@ pub(super) fn web_port(draft: &Draft) -> Option<u16> {
 
 /// The service and the port that a domain leads to.
 fn target(choice: &DomainChoice, drafts: &[Draft], whole: &Node) -> Result<(usize, u16), Remark> {
-    let domain = excerpt(&choice.domain);
+    let domain = quoted(&choice.domain);
     let having = |test: &dyn Fn(&Draft) -> bool| {
         Vec::from_iter((0..drafts.len()).filter(|index| test(&drafts[*index])))
     };
@@ -216,7 +220,7 @@ fn target(choice: &DomainChoice, drafts: &[Draft], whole: &Node) -> Result<(usiz
     };
     let draft = &drafts[index];
     let port = choice.port.or_else(|| web_port(draft)).ok_or_else(|| {
-        let name = &draft.facts.name;
+        let name = quoted(&draft.facts.name);
         draft.node.remark(format!(
             "write `--domain {name}:PORT={domain}`, with the port on which it serves plain HTTP"
         ))
@@ -269,6 +273,8 @@ fn read(service: &Node, cx: &mut Context<'_>) -> Result<Vec<(Port, Node)>, Remar
         if ports.len() + targets.len() > PORTS_MAX {
             return Err(item.remark(format!("gives the service more than {PORTS_MAX} ports")));
         }
+        let bytes = targets.len() * (PORT_BYTES + budget::size(item));
+        cx.budget.spend(bytes, item)?;
         for target in targets {
             let port = Port {
                 address: address.into(),

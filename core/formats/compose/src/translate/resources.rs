@@ -84,7 +84,9 @@ fn amounts(service: &Node, draft: &mut Draft, cx: &mut Context<'_>) -> Result<()
         Ok((number > 0.0).then_some(number))
     };
     let mib = |node: Option<&Node>| {
-        node.map(Node::mib)
+        // As in Docker, 0 and -1 mean no limit.
+        node.filter(|node| node.text() != Ok("-1"))
+            .map(Node::mib)
             .transpose()
             .map(|mib| mib.filter(|mib| *mib > 0))
     };

@@ -7,7 +7,7 @@ use crate::act::{Act, Preview, add_effects};
 use crate::answer::{Context, Refusal, Stop};
 use crate::model::{AgentState, Volume};
 use crate::query::start;
-use crate::text::counted;
+use crate::text::{command, counted};
 use crate::view::{self, AgentDetail};
 use serde::Deserialize;
 use std::time::Duration;
@@ -303,8 +303,8 @@ fn refusal(obstacle: &Obstacle, host: &str) -> String {
              host's disk, and their apps wait"
         ),
         Obstacle::NoCapacity | Obstacle::AbsentScheduler(_) => format!(
-            "{cause}. See `tepui drain --start-first --dry-run {host}`. With --force, the tasks \
-             stop without waiting for replacements"
+            "{cause}. See `{}`. With --force, the tasks stop without waiting for replacements",
+            command(["drain", "--start-first", "--dry-run", host])
         ),
     }
 }

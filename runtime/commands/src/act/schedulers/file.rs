@@ -211,7 +211,9 @@ pub(super) fn read_bytes(path: &Path) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
     let read = opened.and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes));
     if read.map_err(|error| error.to_string())? as u64 == FILE_BYTES_MAX {
-        return Err("it is 1 MiB or larger; post it to the scheduler's API instead".into());
+        return Err(
+            "it is 1 MiB or larger. Split it into several files, in Compose with `include`".into(),
+        );
     }
     Ok(bytes)
 }

@@ -387,10 +387,25 @@ fn dry_run(force: bool) -> ChangeOptions {
 }
 
 /// The body of a request for a change.
-fn request(change: &Change, of: &Scheduler, mut options: ChangeOptions) -> String {
+fn request(change: &Change, of: &Scheduler, mut options: ChangeOptions) -> Result<String, Failure> {
+    // A master closes the connection during a larger request, so its answer would be lost.
+    const BYTES_MAX: usize = 1 << 20;
     options.framework = of.framework.clone().unwrap_or_default();
-    let change = change.clone();
-    serde_json::to_string(&ChangeRequest { change, options }).expect("keys are strings")
+    let request = ChangeRequest {
+        change: change.clone(),
+        options,
+    };
+    let body = serde_json::to_string(&request).expect("keys are strings");
+    if body.len() > BYTES_MAX {
+        let why = format!(
+            "{} is too large: it has {} KiB with its aliases and variables replaced, and the \
+             limit is 1 MiB. Remove what it repeats, or split it into several groups",
+            crate::text::plain(change.name()),
+            body.len() >> 10
+        );
+        return Err(Failure::new(code::FAILED, why));
+    }
+    Ok(body)
 }
 
 fn send<T: DeserializeOwned>(
@@ -399,7 +414,7 @@ fn send<T: DeserializeOwned>(
     of: &Scheduler,
     options: ChangeOptions,
 ) -> Result<T, Failure> {
-    let answer = session.post("change", &request(change, of, options));
+    let answer = session.post("change", &request(change, of, options)?);
     answer.map_err(|failure| rejected(change, failure))
 }
 

@@ -11,3 +11,13 @@ services:
   refilled:
     env_file: [part/variables]
     depends_on: [active]
+  emptied:
+    image:
+    command:
+    volumes: [./other:/data]
+    env_file: [{path: absent, required: false}]
+    environment: {UNSET: }
+---
+services:
+  emptied:
+    volumes: [data:/data]

@@ -38,6 +38,19 @@ services:
     environment: {LARGE: 1000000.0}
     env_file: [part/variables, variables]
     depends_on: {active: {condition: service_healthy}}
+  emptied:
+    image: kept
+    command: dropped
+    volumes: [data:/data]
+    env_file: [variables, part/variables, variables, absent]
+    environment:
+      UNSET: dropped
+      DAY: 2024-1-5
+      NO_DAY: 2023-02-29
+      TIME: 2024-01-05 10:11:12.123456789123
+      NO_ZONE: 2024-01-05T10:11:12
+      UTC: 2024-01-05T10:11:10Z
+      OFFSET: 2024-01-05t1:2:3.50-05:30
   active: {image: a, profiles: [chosen]}
   inactive: {image: a, profiles: [other]}
 volumes: {data: }

@@ -8,10 +8,10 @@ pub(super) use writers::stops_first;
 use super::mounts::{self, Granted};
 use super::{Context, Draft, extension, label};
 use crate::files::{below, join};
-use crate::node::Node;
+use crate::node::{self, Node};
 use crate::options::MountUse;
 use crate::project::{Mount, Source};
-use crate::remark::{Remark, excerpt};
+use crate::remark::{Remark, excerpt, quoted};
 use crate::sealing;
 use paths::Decision;
 use serde_json::{Map, Value, json};
@@ -67,7 +67,7 @@ pub(super) fn apply(drafts: &mut [Draft], cx: &mut Context<'_>) -> Value {
         cx.check(granted);
         finish(draft, uploads);
     }
-    storage.check_nesting(&entries, cx);
+    storage.check_nesting(cx);
     for choice in &cx.options.mounts {
         let is_meant = |mount: &Mount| match &mount.source {
             Source::Volume(name) => *name == choice.source,
@@ -173,18 +173,18 @@ impl Storage {
         mount: &Node,
         cx: &mut Context<'_>,
     ) -> Result<(String, String), Remark> {
-        let declared = cx
-            .model
-            .root
-            .entries_of("volumes")?
-            .into_iter()
-            .find(|(name, _)| *name == key);
-        let (_, volume) = declared.ok_or_else(|| {
+        // `Node::get` would miss a volume without settings.
+        let declared = match cx.model.root.get("volumes").map(|all| &all.value) {
+            Some(node::Value::Map(all)) => all.get(key),
+            _ => None,
+        };
+        let volume = declared.ok_or_else(|| {
             mount.remark(format!(
                 "the top-level volumes have no {}. Add it there, or begin a path with ./",
                 excerpt(key)
             ))
         })?;
+        cx.budget.spend_on(volume)?;
         volume.only_keys(&["driver", "driver_opts", "external", "name", "labels"])?;
         super::keys::ignore_labels(volume, cx);
         let has_driver = |node: &&Node| !node.is_unset() && node.text() != Ok("local");
@@ -214,9 +214,22 @@ impl Storage {
         {
             cx.ask(node.remark(format!(
                 "there is no volume {}/{name} yet. Create an empty one with `--mount \
-                 {key}=volume`, and fill it with `tepui volumes import`",
-                cx.model.id
+                 {}=volume`, and fill it with `tepui volumes import`",
+                cx.model.id,
+                quoted(key)
             )));
+        }
+        // A name that starts with the project's own is not meant to be shared.
+        if let Some(node) = volume.get("name").filter(|node| !node.is_unset())
+            && external.is_none()
+            && !name.starts_with(&format!("{}-", &cx.model.id[1..]))
+        {
+            let id = &cx.model.id;
+            let why = format!(
+                "is not shared, unlike in Docker: the volume is {id}/{name}, and another project \
+                 with this name gets its own. To share it, put the services into one project"
+            );
+            cx.note(node, why);
         }
         self.volumes
             .insert(name.clone(), extension::of_volume(volume)?);
@@ -224,28 +237,25 @@ impl Storage {
     }
 
     /// Refuses a path inside one that has become a volume, because they would share no files.
-    fn check_nesting(&self, entries: &[Vec<(Mount, Node)>], cx: &mut Context<'_>) {
-        let paths = self
-            .sources
-            .values()
-            .filter_map(|(source, _)| match source {
-                Source::Path(path) => Some(path),
-                _ => None,
-            });
-        let volumes = Vec::from_iter(paths);
-        for (mount, node) in entries.iter().flatten() {
-            let Source::Path(path) = &mount.source else {
-                continue;
-            };
-            let outer = volumes
-                .iter()
-                .find(|top| below(top, path).is_some_and(|rest| !rest.is_empty()));
-            if let Some(outer) = outer.filter(|_| volumes.contains(&path)) {
-                let outer = cx.scope.shown(outer);
-                cx.refusals.push(node.remark(format!(
-                    "is inside {outer}, but would be a separate volume. Mount only {outer}, or \
-                     only its parts"
-                )));
+    fn check_nesting(&self, cx: &mut Context<'_>) {
+        let mut volumes = BTreeMap::new();
+        for (source, node) in self.sources.values() {
+            if let Source::Path(path) = source {
+                volumes.insert(format!("{path}/"), node);
+            }
+        }
+        // In this order, the paths inside a directory directly follow it.
+        let mut outer: Option<&str> = None;
+        for (path, node) in &volumes {
+            match outer {
+                Some(top) if path.starts_with(top) => {
+                    let top = cx.scope.shown(top.trim_suffix('/'));
+                    cx.refusals.push(node.remark(format!(
+                        "is inside {top}, but would be a separate volume. Mount only {top}, or \
+                         only its parts"
+                    )));
+                }
+                _ => outer = Some(path),
             }
         }
     }
@@ -255,7 +265,8 @@ fn upload(path: &str, chosen: MountUse, node: &Node, cx: &Context<'_>) -> Result
     let mut mounted = sealing::read(path, cx.scope).map_err(|why| {
         let shown = cx.scope.shown(path);
         node.remark(format!(
-            "{why}. If it is data, add `--mount {shown}=volume`"
+            "{why}. If it is data, add `--mount {}=volume`",
+            quoted(&shown)
         ))
     })?;
     match (&mut mounted, chosen) {
@@ -279,7 +290,7 @@ fn add_granted(
     let mut external = BTreeMap::new();
     for kind in ["configs", "secrets"] {
         for item in service.items_of(kind)? {
-            let read = mounts::granted(kind, item, cx);
+            let read = mounts::granted(kind, item, draft, cx);
             match cx.check(read) {
                 Some((target, Granted::Own(mounted))) => {
                     drop(uploads.insert(target, (mounted, item.clone())));

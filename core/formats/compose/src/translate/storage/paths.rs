@@ -6,7 +6,7 @@ use crate::files::{FileError, FileKind, Scope, below, join};
 use crate::node::Node;
 use crate::options::{MountUse, Options};
 use crate::project::Mount;
-use crate::remark::Remark;
+use crate::remark::{Remark, quoted};
 
 /// The directories of a host that would give control over it, or show other teams' data.
 const OF_SYSTEM: [&str; 16] = [
@@ -119,9 +119,10 @@ fn of_host(mounted: &Use<'_>, is_pinned: bool, cx: &mut Context<'_>) -> Result<O
     if is_pinned {
         return Ok(Ok(Decision::OfHost));
     }
+    let word = quoted(path);
     Ok(Err(format!(
-        "{path} would be another directory on each host. Add `--mount {path}=volume` for data, or \
-         `--allow-path {path}` to upload it from here, or pin the service with \
+        "{path} would be another directory on each host. Add `--mount {word}=volume` for data, or \
+         `--allow-path {word}` to upload it from here, or pin the service with \
          `deploy.placement.constraints: [node.hostname == HOST]`"
     )))
 }
@@ -150,6 +151,7 @@ fn of_project(mounted: &Use<'_>, shown: &str, cx: &mut Context<'_>) -> Result<Ou
         draft,
         has_writer,
     } = *mounted;
+    let word = quoted(shown);
     let kind = cx.scope.kind(path).map_err(|why| node.remark(why))?;
     let is_empty = match kind {
         FileKind::Missing => true,
@@ -158,7 +160,7 @@ fn of_project(mounted: &Use<'_>, shown: &str, cx: &mut Context<'_>) -> Result<Ou
             // A database has made its directory private.
             Err(why) => {
                 return Ok(Err(format!(
-                    "{why}. If it is data, add `--mount {shown}=volume`"
+                    "{why}. If it is data, add `--mount {word}=volume`"
                 )));
             }
         },
@@ -178,7 +180,7 @@ fn of_project(mounted: &Use<'_>, shown: &str, cx: &mut Context<'_>) -> Result<Ou
         if was_uploaded || is_file || must_exist || (!has_writer && kind == FileKind::Missing) {
             return Ok(Err(format!(
                 "{shown} is missing or empty, and seems to be configuration. Restore it, or add \
-                 `--mount {shown}=skip`, or `--mount {shown}=volume` if it is data"
+                 `--mount {word}=skip`, or `--mount {word}=volume` if it is data"
             )));
         }
         if has_writer {
@@ -199,21 +201,21 @@ fn of_project(mounted: &Use<'_>, shown: &str, cx: &mut Context<'_>) -> Result<Ou
         if is_source(path, draft)? {
             return Ok(Err(format!(
                 "{shown} is the source of the service's image, mounted over it for development. \
-                 Add `--mount {shown}=skip` to run the image, or `--mount {shown}=files` to \
+                 Add `--mount {word}=skip` to run the image, or `--mount {word}=files` to \
                  upload it"
             )));
         }
         if cx.scope.has_untracked(path) {
             return Ok(Err(format!(
                 "{shown} is writable, and has files that Git does not track. Add `--mount \
-                 {shown}=volume` if it is data, or `--mount {shown}=files` to upload it read-only"
+                 {word}=volume` if it is data, or `--mount {word}=files` to upload it read-only"
             )));
         }
         cx.note(
             node,
             format!(
                 "{shown} is uploaded and read-only. If the service writes to it, add `--mount \
-             {shown}=volume` to keep those writes, or `--mount {shown}=scratch` to discard them"
+             {word}=volume` to keep those writes, or `--mount {word}=scratch` to discard them"
             ),
         );
     }
@@ -223,7 +225,7 @@ fn of_project(mounted: &Use<'_>, shown: &str, cx: &mut Context<'_>) -> Result<Ou
     if is_database && kind != FileKind::Directory && !mount.read_only {
         return Ok(Err(format!(
             "{shown} seems to be data, but a single file cannot be a volume. Mount the directory \
-             around it, or add `--mount {shown}=files` to upload it read-only"
+             around it, or add `--mount {word}=files` to upload it read-only"
         )));
     }
     Ok(Ok(Decision::Chosen(MountUse::Files)))

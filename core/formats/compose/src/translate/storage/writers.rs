@@ -63,16 +63,15 @@ pub(super) fn apply(drafts: &mut [Draft], cx: &mut Context<'_>) {
             known.extend((!known.contains(&index)).then_some(index));
         }
     }
+    let programs = Vec::from_iter(drafts.iter().map(program));
     for index in 0..drafts.len() {
         let draft = &drafts[index];
         // The file itself shows that the program tolerates a second writer.
         let has_twin = |name: &str| {
-            let mut others = writers[name]
-                .iter()
-                .filter(|other| **other != index)
-                .map(|other| &drafts[*other]);
-            has_replicas(draft)
-                || others.any(|other| !other.is_step() && program(other) == program(draft))
+            let is_twin = |&other: &usize| {
+                other != index && programs[other] == programs[index] && !drafts[other].is_step()
+            };
+            has_replicas(draft) || writers[name].iter().any(is_twin)
         };
         let image = draft.app["image"].as_str().unwrap_or_default();
         let name = image.rsplit('/').next().unwrap_or_default();

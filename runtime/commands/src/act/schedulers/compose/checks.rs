@@ -33,7 +33,7 @@ pub(super) fn with_cluster(
         return Err(refusal(&Vec::from_iter(remarks)));
     }
     let path = format!("{API}change");
-    let body = request(change, of, dry_run(true));
+    let body = request(change, of, dry_run(true))?;
     let reply = session.send(&Request::new(&path, Some(&body), Some(session.timeout)))?;
     let mut answer = Vec::new();
     let read = reply.body.take(ANSWER_BYTES_MAX).read_to_end(&mut answer);

@@ -15,6 +15,7 @@ use crate::text::plain;
 use crate::things::schedulers::say_addresses;
 use builder::Builder;
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use tepui_api::change::{Change, Done};
@@ -66,6 +67,7 @@ pub(super) fn run(
     }
     let builds = reuse_images(&mut project, &deployed, flags.compose.build);
     say_services(session, &project, &builds);
+    say_removed(session, &project, &deployed);
     if flags.compose.print {
         let text = serde_json::to_string_pretty(&project.group).expect("keys are strings");
         return session.say(format_args!("{text}"));
@@ -224,7 +226,7 @@ fn check_remarks(
     if is_strict && !project.notes.is_empty() {
         return Err(refusal(&project.notes));
     }
-    for line in lines(&project.notes) {
+    for line in [lines(&project.notes), lines(&project.changes)].concat() {
         session.hint(format_args!("WARNING: {line}"));
     }
     Ok(())
@@ -296,5 +298,21 @@ fn say_services(
         }
         let line = format!("{:width$}  {text}", service.name);
         session.hint(format_args!("  {}", session.shown(&line)));
+    }
+}
+
+/// Names the running apps that the project lacks. With `--yes`, no preview shows them.
+fn say_removed(session: &mut Session<'_, '_>, project: &Project, deployed: &Deployed) {
+    let count = project.group["apps"].as_array().map_or(0, Vec::len);
+    let kept = BTreeSet::from_iter((0..count).map(|index| project.app_id(index)));
+    for id in deployed.apps.keys().filter(|id| !kept.contains(*id)) {
+        let is_member = id
+            .rsplit_once('/')
+            .is_some_and(|(group, _)| group == project.id());
+        // Subgroups come from `x-tepui`, and may still have the app.
+        if is_member || project.group["groups"].is_null() {
+            let line = format!("{id} is not in the project, so this removes it.");
+            session.hint(format_args!("{}", session.shown(&line)));
+        }
     }
 }

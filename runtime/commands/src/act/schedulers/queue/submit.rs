@@ -111,7 +111,7 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags, common: &Common) -> Res
     if session.target.is_protected {
         agree(session, &planned.preview, consent)?;
     }
-    let body = request(&change, &common.of, ChangeOptions::default());
+    let body = request(&change, &common.of, ChangeOptions::default())?;
     // Because of the key, the work runs once even if an answer was lost.
     let sent = watch.repeat(session, |at| at.post("change", &body));
     let done: Done = sent.map_err(|failure| explained(session, failure, &key))?;
