@@ -76,6 +76,11 @@ impl Component {
         self.arguments[0] == subcommand
     }
 
+    /// Whether this is an agent that stops its tasks before it exits.
+    fn stops_tasks(&self) -> bool {
+        self.arguments.iter().any(|flag| flag == "--kill_on_exit")
+    }
+
     fn spawn(&self, log: &Path) -> io::Result<Child> {
         log.parent().map_or(Ok(()), fs::create_dir_all)?;
         let file = OpenOptions::new().create(true).append(true).open(log)?;
@@ -264,7 +269,17 @@ impl Supervisor {
                 if let Some(child) = &mut one.child
                     && tokio::time::timeout_at(until, child.wait()).await.is_err()
                 {
-                    one.kill().await;
+                    if one.component.stops_tasks() {
+                        report(format_args!(
+                            "{} is waiting for the grace periods of its tasks. Press Ctrl-C again \
+                             to stop waiting",
+                            one.component.name
+                        ));
+                        // An error means that the process has already exited.
+                        let _ = child.wait().await;
+                    } else {
+                        one.kill().await;
+                    }
                 }
                 one.child = None;
             }

@@ -46,6 +46,7 @@ mod second_starts;
 mod secrets;
 mod secure;
 mod segments;
+mod shutdowns;
 mod statistics;
 mod systemd;
 mod terminals;

@@ -112,7 +112,8 @@ pub struct Flags {
         value_parser = duration::parse
     )]
     pub(crate) executor_reregistration_timeout: Option<Duration>,
-    /// How long an executor may take to shut down before it is killed [default: 5secs].
+    /// How long a custom executor may take to shut down before it is killed, unless it sets its own
+    /// period [default: 5secs]. Other tasks get their grace period.
     #[arg(
         long = "executor_shutdown_grace_period",
         env = "TEPUI_EXECUTOR_SHUTDOWN_GRACE_PERIOD",
@@ -174,7 +175,7 @@ pub struct Flags {
     /// Keep the leader's list of all masters in this file, in the format of --masters.
     #[arg(long = "masters_file", hide = true)]
     pub(crate) masters_file: Option<PathBuf>,
-    /// On SIGTERM kill all containers as well, instead of leaving them to the next agent process.
+    /// On SIGTERM stop all containers as well, instead of leaving them to the next agent process.
     #[arg(long = "kill_on_exit", hide = true)]
     pub(crate) kill_on_exit: bool,
     #[command(flatten)]

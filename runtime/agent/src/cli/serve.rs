@@ -7,7 +7,7 @@ use crate::container::launch::Report;
 use crate::container::run_dir::RunDir;
 use crate::container::sandbox::WorkDir;
 use crate::container::token::ExecutorKey;
-use crate::container::{Containers, Reaper, disk, proc_fs, secrets, volumes};
+use crate::container::{Containers, Reaper, disk, proc_fs, secrets, volumes, watchdog};
 use crate::host_services::HostServices;
 use crate::http;
 use crate::node::agent::forward_reports;
@@ -125,6 +125,11 @@ async fn finish(
     ended: Ended,
 ) -> Result<ExitCode, Failure> {
     if flags.kill_on_exit {
+        let work_dir = flags.work_dir.clone();
+        let run_dir = containers.settings().run_dir.clone();
+        let ask = move || watchdog::ask_tasks_to_stop(&work_dir, &run_dir);
+        // The tasks must be killed even if that thread panics.
+        let _ = tepui_spawn::spawn_blocking(ask).await;
         containers.destroy_all().await;
     }
     if flags.kill_on_exit || matches!(ended, Ended::Done) {

@@ -64,6 +64,7 @@ impl Containers {
             group: group.cloned(),
             outer: order.outer.group.cloned(),
             outlives_agent: order.outlives_agent,
+            grace: order.grace,
             sandbox: order.sandbox.to_owned(),
             common: Common {
                 has_terminal: spec.terminal.is_some(),

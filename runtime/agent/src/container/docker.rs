@@ -19,7 +19,7 @@ use super::launch::{Containers, Report};
 use super::libmesos::INSTALLED;
 use super::networks::address;
 use super::output::{self, Limit};
-use super::own::{TaskContainer, name_of};
+use super::own::{TaskContainer, grace_of, name_of};
 use super::pid_file::{Fields, PidFile};
 use super::prepare::Prepared;
 use super::proc_fs::{self, Process};
@@ -358,6 +358,7 @@ impl Containers {
         let mut fields = Fields {
             name: name_of(launch, &task.task_id, false),
             outlives_agent: launch.checkpoint,
+            grace: Some(grace_of(task)),
             sandbox,
             ..Fields::default()
         };

@@ -167,6 +167,7 @@ impl Containers {
             volumes: Some(&launch.resources),
             named_volumes: &[],
             outlives_agent: launch.checkpoint,
+            grace: None,
             container: kind.container.as_ref(),
             command,
             as_docker: false,

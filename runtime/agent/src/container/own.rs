@@ -21,8 +21,9 @@ use super::volumes::named;
 use rustix::process::Signal;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 use tepui_core::agent::ContainerLaunch;
-use tepui_core::executor::CommandExecutor;
+use tepui_core::executor::{CommandExecutor, Config};
 use tepui_core::ids::{ContainerId, TaskId};
 use tepui_core::model::TaskInfo;
 use tepui_docker::Running;
@@ -99,6 +100,11 @@ pub fn name_of(launch: &ContainerLaunch, task_id: &TaskId, in_group: bool) -> Na
         false => vec![own],
         true => vec![own, nested_id(&launch.container_id, task_id)],
     }
+}
+
+/// The time between a task's stop signal and SIGKILL.
+pub(super) fn grace_of(task: &TaskInfo) -> Duration {
+    task.kill_grace.unwrap_or(Config::default().kill_grace)
 }
 
 /// The resources and limits of a task in a group, if it has its own limits.
@@ -365,6 +371,7 @@ impl Containers {
             volumes: Some(&task.resources),
             named_volumes: &kind.named_volumes,
             outlives_agent: launch.checkpoint,
+            grace: Some(grace_of(task)),
             container: kind.container.as_ref(),
             command: kind
                 .run

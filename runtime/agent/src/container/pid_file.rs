@@ -13,6 +13,7 @@ use super::tree::Tree;
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use tepui_isolation::cgroup::Group;
 
 /// The data that the agent stores in a container's pid file.
@@ -36,6 +37,9 @@ pub struct Fields {
     /// The version of the pid file's format.
     #[serde(default = "RecordVersion::first")]
     pub version: RecordVersion,
+    /// The grace period, if the container is a task of a built-in executor.
+    #[serde(default)]
+    pub grace: Option<Duration>,
 }
 
 /// The contents of a container's PID file.
@@ -123,6 +127,7 @@ mod tests {
             sandbox: PathBuf::from("/s"),
             common: Common::default(),
             version: RecordVersion::default(),
+            grace: Some(Duration::from_secs(60)),
         };
         let mut json = serde_json::to_value(&fields).unwrap();
         json["pid"] = me.pid.into();

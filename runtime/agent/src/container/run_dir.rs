@@ -304,6 +304,27 @@ impl RunDir {
         self.all().map(drop)
     }
 
+    /// The containers that are running, by container id. Unlike [`RunDir::all`], this changes
+    /// nothing, and skips the files that cannot be read.
+    pub(super) fn running(&self) -> Vec<(String, PidFile)> {
+        let entries = fs::read_dir(self.root.join(CONTAINERS));
+        let read = |entry: fs::DirEntry| {
+            let id = entry.file_name().into_string().ok()?;
+            // The other files of a container have an extension.
+            if id.contains('.') {
+                return None;
+            }
+            let file = PidFile::read(&entry.path()).ok()??;
+            file.process().map(|_| (id, file))
+        };
+        entries
+            .into_iter()
+            .flatten()
+            .flatten()
+            .filter_map(read)
+            .collect()
+    }
+
     /// The PID files of all containers of a previous agent, by container id. Also cleans up the
     /// containers that were still starting, and the task group executors that have no containers
     /// left.

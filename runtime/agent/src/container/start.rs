@@ -64,6 +64,8 @@ pub(super) struct Order<'a> {
     pub(super) named_volumes: &'a [v1::NamedVolumeMount],
     /// Whether the container keeps running for a while after its agent stops.
     pub(super) outlives_agent: bool,
+    /// The grace period, if the container is a task of a built-in executor.
+    pub(super) grace: Option<Duration>,
     /// The command to run in the container.
     pub(super) command: &'a CommandInfo,
     /// Whether to join the command and the image's entrypoint as Docker Engine does.

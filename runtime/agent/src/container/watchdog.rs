@@ -4,8 +4,8 @@
 //! Each agent starts a watchdog, a small process that outlives it. The agent holds a lock on its
 //! run directory while it lives, and the watchdog waits for that lock. The kernel releases the lock
 //! however the agent exits. The watchdog then immediately kills the containers that must not
-//! outlive their agent. It kills the others if no agent returns in time, or if the work directory
-//! was deleted.
+//! outlive their agent. It kills the others after their grace periods if no agent returns in time,
+//! and at once if the work directory was deleted.
 //!
 //! A restarted agent kills the previous watchdog only after it has recovered its containers. An
 //! agent that keeps crashing before that point therefore does not keep its containers alive.
@@ -63,6 +63,9 @@ const RESTART_PAUSE: Duration = Duration::from_secs(1);
 /// How often to check whether the agent has recovered its containers.
 const RECOVERY_POLL: Duration = Duration::from_millis(20);
 
+/// How often to check whether tasks have exited within their grace periods.
+const GRACE_POLL: Duration = Duration::from_millis(10);
+
 /// The entry point of the watchdog process, which is started with [`ARGUMENT`].
 ///
 /// # Errors
@@ -101,6 +104,11 @@ pub fn run(mut arguments: impl Iterator<Item = OsString>) -> io::Result<()> {
         fs::write(PID_FILE, &me)?;
         let away = away_since.get_or_insert_with(Instant::now).elapsed();
         let overdue = away >= timeout || !work_dir.join(META).exists();
+        if overdue {
+            // Keep the lock meanwhile. An agent that recovered these tasks would take an exit
+            // code of 0 for a success.
+            ask_tasks_to_stop(&work_dir, &run_dir);
+        }
         let files = run_dir.all()?;
         if files.unreadable != reported {
             eprintln!("{}", files.unreadable.join("\n"));
@@ -119,6 +127,28 @@ pub fn run(mut arguments: impl Iterator<Item = OsString>) -> io::Result<()> {
         // Release the lock while sleeping, so that a restarted agent can acquire it.
         drop(lock);
         std::thread::sleep(LOOK_INTERVAL.min(timeout.saturating_sub(away)));
+    }
+}
+
+/// Sends the tasks of the built-in executors their stop signal. Blocks until each has exited or
+/// used up its grace period, or until `work_dir` is deleted.
+pub fn ask_tasks_to_stop(work_dir: &Path, run_dir: &RunDir) {
+    let began = Instant::now();
+    let mut stopping = Vec::new();
+    for (id, file) in run_dir.running() {
+        if let Some(grace) = file.fields.grace {
+            file.tree(&id).signal(Signal::TERM);
+            stopping.push((file, grace));
+        }
+    }
+    while let Some((file, grace)) = stopping.last()
+        && work_dir.join(META).exists()
+    {
+        if file.process().is_some() && began.elapsed() < *grace {
+            std::thread::sleep(GRACE_POLL);
+        } else {
+            stopping.pop();
+        }
     }
 }
 

@@ -135,6 +135,7 @@ impl Nested {
             volumes: None,
             named_volumes: &[],
             outlives_agent: false,
+            grace: None,
             container,
             command: &info,
             as_docker: false,
