@@ -217,7 +217,9 @@ fn with_programs(programs: &[(&str, &str)]) -> Host {
     let paths = format!("{}:{others}", own.display());
     let adapt = |mut agent: Command| {
         agent.env("PATH", &paths).env("AWS_PROFILE", "own");
-        agent.env("LIBPROCESS_OWN", "1");
+        agent.env("AWS_SECRET_ACCESS_KEY", "unlisted");
+        agent.env("HADOOP_CONF_DIR", "/conf");
+        agent.env("TEPUI_HADOOP_VARIABLES", "AWS_PROFILE");
         agent
     };
     cluster.add_agent_with(adapt, &[super::RESOURCES]);
@@ -250,7 +252,8 @@ fn other_programs_fetch_what_the_agent_cannot() {
     // the download is resumed.
     let curl = "test -z $AWS_PROFILE && grep -q 'url = \"ftp://h/f\"' && case \"$*\" in \
                 *'--continue-at 0 '*) printf ab; exit 18;; *'-at 2 '*) printf c;; *) exit 1;; esac";
-    let hadoop = "test \"$* $AWS_PROFILE$LIBPROCESS_OWN\" = 'fs -cat hdfs://h/g own' && printf def";
+    let hadoop = "test \"$* $HADOOP_CONF_DIR $AWS_PROFILE$AWS_SECRET_ACCESS_KEY\" = \
+                  'fs -cat hdfs://h/g /conf own' && printf def";
     let host = with_programs(&[("curl", curl), ("hadoop", hadoop)]);
     let mut framework = host.framework(false);
     let uris = json!([{ "value": "ftp://h/f" }, { "value": "hdfs://h/g", "cache": true }]);

@@ -40,6 +40,24 @@ pub(crate) struct FetcherFlags {
     /// does not support itself [default: HADOOP_HOME, or the directories in PATH].
     #[arg(long = "hadoop_home", env = "TEPUI_HADOOP_HOME")]
     pub(super) hadoop_home: Option<PathBuf>,
+    /// The agent's environment variables to pass to Hadoop's client, besides paths such as
+    /// JAVA_HOME and HADOOP_CONF_DIR. Every task can fetch with the credentials in them [default:
+    /// none].
+    #[arg(
+        long = "hadoop_variables",
+        env = "TEPUI_HADOOP_VARIABLES",
+        value_delimiter = ',',
+        value_parser = variable_name
+    )]
+    pub(super) hadoop_variables: Vec<String>,
+}
+
+fn variable_name(text: &str) -> Result<String, &'static str> {
+    let is_plain = |character: char| character.is_ascii_alphanumeric() || character == '_';
+    if text.is_empty() || !text.chars().all(is_plain) {
+        return Err("list only names, such as AWS_ACCESS_KEY_ID,AWS_SECRET_ACCESS_KEY");
+    }
+    Ok(text.to_owned())
 }
 
 impl FetcherFlags {
@@ -69,6 +87,7 @@ impl FetcherFlags {
             stall_timeout: self.fetcher_stall_timeout,
             frameworks_home: self.frameworks_home.clone(),
             hadoop_home: self.hadoop_home.clone(),
+            hadoop_variables: self.hadoop_variables.clone(),
         }
     }
 }

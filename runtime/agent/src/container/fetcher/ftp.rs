@@ -106,7 +106,10 @@ impl Fetch {
         })?;
         let program = program.to_string_lossy();
         let read = [program.as_ref(), "fs", "-cat", url];
-        self.succeed(&read, partial.as_output()?).await?;
+        let done = self.succeed(&read, partial.as_output()?).await;
+        done.map_err(|error| {
+            format!("{error}. If it lacks credentials, list them in the agent's --hadoop_variables")
+        })?;
         observer.reserve(partial.sync()?)
     }
 }

@@ -48,6 +48,8 @@ pub struct Options {
     pub frameworks_home: Option<PathBuf>,
     /// Where Hadoop is installed. With `None`, the agent searches for the `hadoop` program.
     pub hadoop_home: Option<PathBuf>,
+    /// The names of the agent's environment variables that Hadoop's client gets besides its paths.
+    pub hadoop_variables: Vec<String>,
 }
 
 /// Fetches files into the sandboxes of an agent's containers. All fetches share its options, cache
@@ -175,6 +177,7 @@ mod tests {
             stall_timeout: Duration::from_secs(60),
             frameworks_home: None,
             hadoop_home: None,
+            hadoop_variables: Vec::new(),
         };
         let blocked = BlockedAddresses::default();
         let fetcher = Fetcher::open(options, blocked.clone()).unwrap();

@@ -33,25 +33,27 @@ const OF_CURL: [&str; 8] = [
     "curl_ca_bundle",
 ];
 
-/// The prefixes of variables that the operator or systemd sets for the agent itself.
-const OF_AGENT: [&str; 6] = [
-    "TEPUI_",
-    "MESOS_",
-    "LIBPROCESS_",
-    "NOTIFY_SOCKET",
-    "LISTEN_",
-    "WATCHDOG_",
+/// The variables that tell Hadoop's client where its files are.
+const OF_HADOOP: [&str; 9] = [
+    "JAVA_HOME",
+    "HADOOP_HOME",
+    "HADOOP_CONF_DIR",
+    "HADOOP_CLASSPATH",
+    "HADOOP_COMMON_HOME",
+    "HADOOP_HDFS_HOME",
+    "HADOOP_LIBEXEC_DIR",
+    "HADOOP_OPTIONAL_TOOLS",
+    "LD_LIBRARY_PATH",
 ];
 
 /// Whether the download program `program` inherits the environment variable `name` from the agent.
-/// Only selected variables are passed on, because they may contain passwords.
-fn inherits(program: &str, name: &str) -> bool {
+/// Only selected variables are passed on, because they may contain passwords. `for_hadoop` are
+/// those that the operator has listed.
+fn inherits(program: &str, name: &str, for_hadoop: &[String]) -> bool {
     match program.rsplit('/').next() {
         _ if name == "PATH" => true,
         Some("curl") => OF_CURL.contains(&name.to_lowercase().as_str()),
-        // As in Mesos, Hadoop inherits almost everything: each of its file systems has its own
-        // variables, and its settings can refer to any variable.
-        Some("hadoop") => !OF_AGENT.iter().any(|start| name.starts_with(start)),
+        Some("hadoop") => OF_HADOOP.contains(&name) || for_hadoop.iter().any(|own| own == name),
         _ => false,
     }
 }
@@ -140,7 +142,7 @@ impl Fetch {
         require(program)?;
         let inherited = std::env::vars_os().filter_map(|(name, value)| {
             let name = name.into_string().ok()?;
-            if !inherits(program, &name) {
+            if !inherits(program, &name, &self.fetcher.options.hadoop_variables) {
                 return None;
             }
             Some((name, value.into_string().ok()?))
