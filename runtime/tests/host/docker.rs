@@ -6,7 +6,7 @@ use super::images::image;
 use super::installed::Registry;
 use crate::support::framework::{Framework, amount, little, task};
 use crate::support::needs::{available, is_root};
-use crate::support::{tepui, until};
+use crate::support::{http_json, tepui, until};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use std::fs;
@@ -209,6 +209,50 @@ fn docker_tasks_run_without_an_engine() {
     let failed = framework.until("none", "TASK_FAILED");
     let why = failed["message"].as_str().unwrap();
     assert!(why.contains("container.docker.network: "), "{why}");
+}
+
+#[test]
+fn an_agent_that_is_not_asked_to_use_the_engine_only_keeps_its_running_tasks_there() {
+    if !is_root() || !available(&["dockerd", "docker-registry", "umoci", "skopeo", "curl"]) {
+        return;
+    }
+    let registry = Registry::start();
+    let image = image(&registry);
+    let engine = Engine::start(false).unwrap();
+    let mut host = Host::start(&[&format!("--docker_socket={}", engine.socket())]);
+    let mut framework = host.framework(true);
+    let launch = |framework: &mut Framework, name: &str| {
+        let mut task = task(name, "sleep 1000", &little());
+        task["container"] = docker(&image);
+        framework.launch(&[task]);
+        framework.until(name, "TASK_RUNNING");
+    };
+    let in_engine = || {
+        let all = engine.ask("/containers/json").unwrap();
+        Vec::from_iter(all.as_array().unwrap().iter().map(|one| one["Id"].clone()))
+    };
+    launch(&mut framework, "old");
+    let before = in_engine();
+    assert_eq!(before.len(), 1);
+
+    host.agents[0].kill();
+    let address = host.agent().to_owned();
+    host.agents[0] = host.agent_node(&address, 0, &[super::RESOURCES]);
+    let agent = &mut host.agents[0];
+    agent.command.env("TEPUI_DOCKER_SOCKET", engine.socket());
+    agent.start();
+    until("the agent is registered", || {
+        let metrics = http_json(&address, "/metrics/snapshot")?;
+        (metrics["slave/registered"] == 1.0).then_some(())
+    });
+    launch(&mut framework, "new");
+    assert_eq!(in_engine(), before);
+    let log = host.agents[0].log_text();
+    assert!(log.contains("set --containerizers=docker,mesos"), "{log}");
+
+    framework.call("KILL", json!({ "task_id": { "value": "old" } }));
+    framework.until("old", "TASK_KILLED");
+    until("the container is removed", || engine.is_empty());
 }
 
 /// Forwards connections from `socket` to the engine. Requests for which `waits` is true are held

@@ -157,7 +157,10 @@ fn an_agent_runs_in_a_container() {
     let engine = Engine::start(false).unwrap();
     let registry = Registry::start();
     let socket = format!("--docker_socket={}", engine.socket());
-    let found = tepui().args(["doctor", &socket]).output().unwrap();
+    let found = tepui()
+        .args(["doctor", "--containerizers=docker,mesos", &socket])
+        .output()
+        .unwrap();
     let found = String::from_utf8(found.stdout).unwrap();
     let has_answered = found.contains("ok       docker") || found.contains("does not limit");
     assert!(has_answered, "{found}");

@@ -118,7 +118,8 @@ fn neither_the_fetcher_nor_a_volume_reaches_hidden_files() {
         "--set=agent.docker_socket={}",
         cluster.path("engine").display()
     );
-    cluster.init(&["--set=agent.host_path_volumes=/", &engine]);
+    let runtimes = "--set=agent.containerizers=docker,mesos";
+    cluster.init(&["--set=agent.host_path_volumes=/", runtimes, &engine]);
     let mut framework = puppet::framework(&cluster, "web");
     let files = private_files(&cluster);
     let open = cluster.path("open");

@@ -86,14 +86,13 @@ pub(crate) struct ContainerFlags {
     /// The directory for images [default: images in --work_dir].
     #[arg(long, env = "TEPUI_DOCKER_STORE_DIR")]
     pub(super) docker_store_dir: Option<PathBuf>,
-    /// The container runtimes: docker for tasks of type DOCKER, and mesos for all others. If docker
-    /// is not listed or Docker Engine is not installed, the agent runs Docker images itself where
-    /// possible.
+    /// The container runtimes. The agent runs Docker images itself. With docker,mesos it uses
+    /// Docker Engine for tasks of type DOCKER, which isolates them less.
     #[arg(
         long,
         env = "TEPUI_CONTAINERIZERS",
         value_delimiter = ',',
-        default_value = "docker,mesos"
+        default_value = "mesos"
     )]
     pub(super) containerizers: Vec<Containerizer>,
     /// The socket of Docker Engine.
@@ -223,10 +222,18 @@ impl ContainerFlags {
     }
 
     /// Creates the client for Docker Engine. Returns `None` if `--containerizers` does not include
-    /// Docker.
+    /// Docker, and a previous agent has left no containers there.
     pub(super) fn docker(&self, work_dir: &WorkDir) -> Result<Option<Arc<Docker>>, String> {
-        if !self.containerizers.contains(&Containerizer::Docker) {
-            return Ok(None);
+        let takes_tasks = self.containerizers.contains(&Containerizer::Docker);
+        let records = work_dir.root().join("meta/docker");
+        if !takes_tasks {
+            if !fs::read_dir(&records).is_ok_and(|mut entries| entries.next().is_some()) {
+                return Ok(None);
+            }
+            tracing::warn!(
+                "tasks that run in Docker Engine continue there, but new tasks use the built-in \
+                 runtime. To keep using the engine, set --containerizers=docker,mesos"
+            );
         }
         let logins = match &self.docker_config {
             None => Logins::default(),
@@ -237,11 +244,11 @@ impl ContainerFlags {
                 Logins::read(path).map_err(|error| error.to_string())?
             }
         };
-        let records = work_dir.root().join("meta/docker");
         let made = fs::create_dir_all(&records).and_then(|()| work_dir.root().canonicalize());
         let owner = name_of(&made.map_err(|error| error.to_string())?);
         let volumes = self.docker_volumes.clone();
-        let docker = Docker::connect(&self.docker_socket, &owner, logins, volumes, records);
+        let socket = &self.docker_socket;
+        let docker = Docker::connect(socket, &owner, logins, volumes, records, takes_tasks);
         Ok(Some(Arc::new(docker)))
     }
 

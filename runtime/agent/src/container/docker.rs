@@ -71,6 +71,8 @@ pub struct Docker {
     volumes: Vec<String>,
     /// The directory with the records of containers' output.
     records: PathBuf,
+    /// Whether new tasks start in the engine. Otherwise it only has those of a previous agent.
+    takes_tasks: bool,
     /// The containers that are still in the engine.
     running: Mutex<BTreeMap<String, Running>>,
     /// The containers that this agent has asked the engine to create. A container may exist even if
@@ -98,6 +100,7 @@ impl Docker {
         logins: Logins,
         volumes: Vec<String>,
         records: PathBuf,
+        takes_tasks: bool,
     ) -> Docker {
         remove_pins(&records);
         Docker {
@@ -106,6 +109,7 @@ impl Docker {
             logins,
             volumes,
             records,
+            takes_tasks,
             running: Mutex::default(),
             requested: Mutex::default(),
             removals: Mutex::default(),
@@ -153,8 +157,13 @@ impl Containers {
         if docker.is_some_and(|docker| docker.may_have_started(id)) {
             return Ok(None);
         }
-        let unused = || Err(String::from("--containerizers does not include it"));
-        let Err(why) = docker.map_or_else(unused, |docker| docker.reach()) else {
+        let reached = match docker {
+            Some(docker) if docker.takes_tasks => docker.reach(),
+            _ => Err(String::from(
+                "the agent lacks --containerizers=docker,mesos",
+            )),
+        };
+        let Err(why) = reached else {
             return Ok(None);
         };
         substitute::is_possible(&self.settings().missing, &why)?;

@@ -161,7 +161,7 @@ impl Streams {
 
 /// The notice that is written to the `stderr` of a `DOCKER` task that runs without Docker Engine.
 const SUBSTITUTED: &str =
-    "Docker Engine is not available: the agent runs this image in a container of its own";
+    "The agent runs this image itself: Docker Engine is not available, or not in --containerizers";
 
 /// The image that a container's description specifies for the Mesos containerizer, if any.
 pub(super) fn image_of(info: Option<&v1::ContainerInfo>) -> Option<&v1::Image> {

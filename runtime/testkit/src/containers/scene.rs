@@ -107,6 +107,7 @@ impl Scene {
         ];
         if let Some(engine) = &scene.engine {
             agent_flags.push(format!("--docker_socket={}", engine.socket()));
+            agent_flags.push(String::from("--containerizers=docker,mesos"));
         }
         let plan = Plan {
             binary: binary.to_owned(),

@@ -230,7 +230,8 @@ pub(super) const NEEDS: [Need; 26] = [
         what: "Docker Engine, with `live-restore`",
         lost: "no `privileged`, `parameters` or named volumes. Without `live-restore`, \
                  restarting the engine kills its tasks",
-        fix: "install it, and set `\"live-restore\": true` in `/etc/docker/daemon.json`",
+        fix: "install it, set `\"live-restore\": true` in `/etc/docker/daemon.json`, and pass \
+              `--containerizers=docker,mesos`",
         check: |survey| survey.docker.clone(),
     },
     Need {

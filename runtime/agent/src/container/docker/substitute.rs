@@ -8,6 +8,9 @@ use tepui_mesos::v1::container_info::docker_info::{Network, PortMapping};
 use tepui_mesos::v1::container_info::{self, DockerInfo, MesosInfo};
 use tepui_mesos::v1::{self, image, network_info};
 
+const NEEDS_ENGINE: &str =
+    "needs Docker Engine: run the engine, and start the agent with --containerizers=docker,mesos";
+
 /// Checks that the agent can run images itself. `no_engine` says why the engine cannot be used.
 ///
 /// # Errors
@@ -30,9 +33,14 @@ pub(super) fn with_own_image(kind: &Kind) -> Result<Kind, String> {
     let docker = info.docker.as_deref().cloned();
     let docker = docker.ok_or("No docker info found in container info")?;
     if let Some(what) = needs_engine(&docker) {
-        return Err(format!(
-            "container.docker.{what}: this host has no Docker Engine, which it needs"
-        ));
+        return Err(format!("container.docker.{what}: it {NEEDS_ENGINE}"));
+    }
+    let is_of_engine = |volume: &v1::Volume| {
+        let source = volume.source.as_ref();
+        source.is_some_and(|source| source.docker_volume.is_some())
+    };
+    if info.volumes.iter().any(is_of_engine) {
+        return Err(format!("container.volumes: a Docker volume {NEEDS_ENGINE}"));
     }
     let name = docker.image.clone().unwrap_or_default();
     let image = v1::Image {
@@ -103,7 +111,7 @@ fn with_parameters(
             }
             _ => {
                 return Err(format!(
-                    "container.docker.parameters: this host has no Docker Engine, which '{}' needs",
+                    "container.docker.parameters: '{}' {NEEDS_ENGINE}",
                     key.escape_debug()
                 ));
             }
