@@ -26,6 +26,7 @@ mod images;
 mod isolation;
 mod kills;
 mod lacking;
+mod landlock;
 mod launcher;
 mod launches;
 mod libmesos;

@@ -24,7 +24,7 @@ fn expose(cluster: &SecureCluster, file: &Path) {
 }
 
 /// Files of the host, of the operator, of the master and of the agent.
-fn private_files(cluster: &SecureCluster) -> Vec<PathBuf> {
+pub(super) fn private_files(cluster: &SecureCluster) -> Vec<PathBuf> {
     let host = &cluster.hosts[0];
     let mut files = vec![
         host.path("security/host.key"),
@@ -169,7 +169,7 @@ fn neither_the_fetcher_nor_a_volume_reaches_hidden_files() {
 }
 
 /// Creates a volume, and launches a task with it at the path `name`.
-fn launch_with_volume(framework: &mut Framework, mut task: Value, name: &str) {
+pub(super) fn launch_with_volume(framework: &mut Framework, mut task: Value, name: &str) {
     let mut disk = amount("disk", 8.0);
     disk["reservations"] = json!([{ "type": "DYNAMIC", "role": "web", "principal": "operator" }]);
     let reserve = json!({ "type": "RESERVE", "reserve": { "resources": [disk] } });
@@ -289,7 +289,7 @@ fn executors_are_recognized_in_their_own_networks() {
 #[test]
 fn the_log_names_what_is_not_protected() {
     if is_root() {
-        let cluster = SecureCluster::start(&["--set=agent.no_isolation=pid_namespace"]);
+        let cluster = SecureCluster::start(&["--set=agent.no_isolation=private_files"]);
         let log = cluster.hosts[0].log("agent");
         assert!(
             log.contains("tasks can read the files and secrets of other tasks"),

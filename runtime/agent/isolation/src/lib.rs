@@ -4,7 +4,7 @@
 //! - [`launch`] starts and supervises containers.
 //! - [`cgroup`] limits, measures and kills them.
 //! - [`network`] connects them to networks.
-//! - [`fence`] restricts where a thread may write.
+//! - [`fence`] restricts which files a thread may use.
 
 pub mod cgroup;
 pub mod fence;

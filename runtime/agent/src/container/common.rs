@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use tepui_core::model::CommandInfo;
 use tepui_isolation::cgroup::Group;
-use tepui_isolation::spec::{ContainerSpec, Namespaces, User};
+use tepui_isolation::spec::{ContainerSpec, Hiding, Namespaces, User};
 use tepui_mesos::{json, v1};
 
 /// The settings that apply to every program that runs in a container. They are stored with the
@@ -41,6 +41,9 @@ pub struct Common {
     /// See [`ContainerSpec::completes_user`].
     #[serde(default)]
     pub completes_user: bool,
+    /// See [`ContainerSpec::hiding`].
+    #[serde(default)]
+    pub hiding: Option<Hiding>,
 }
 
 /// Extracts the privileges and limits from a container's description.
@@ -90,6 +93,7 @@ impl Containers {
             Some(name) => isolation.user(Some(name))?.of_program(),
         };
         spec.completes_user = common.completes_user;
+        spec.hiding.clone_from(&common.hiding);
         if common.has_root {
             isolation.confine_image(&mut spec);
             // The container that the program joins already has its device files.

@@ -144,6 +144,7 @@ impl Containers {
             is_docker: false,
             user: spec.user.clone(),
             completes_user: spec.completes_user,
+            hiding: spec.hiding.clone(),
             environment: spec.program.environment.clone(),
             working_dir: match has_root {
                 true => spec.program.working_dir.clone(),

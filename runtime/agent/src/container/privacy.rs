@@ -5,6 +5,7 @@ use super::launch::Containers;
 use super::sandbox::create_passable;
 use super::start::Order;
 use super::volumes::{directory_of, on_other_disks};
+use crate::node::history::ExecutorEntry;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use tepui_core::ids::ContainerId;
@@ -21,24 +22,34 @@ impl Containers {
         order: &Order<'_>,
     ) -> Result<(), String> {
         let settings = self.settings();
-        if !settings.isolation.hides_files() {
+        let hiding = settings.isolation.hiding()?;
+        if !settings.isolation.hides_files() && hiding.is_none() {
             return Ok(());
         }
         let info = settings.history.lock().info.clone();
-        for directory in info.iter().flat_map(|info| on_other_disks(&info.resources)) {
-            // Only an existing directory can be mounted over. A missing disk has no volumes to
-            // hide.
-            if directory.parent().is_some_and(Path::is_dir) {
-                let created = create_passable(&directory);
-                created
-                    .map_err(|error| format!("cannot create {}: {error}", directory.display()))?;
-            }
+        let mut volume_roots = vec![settings.work_dir.root().join("volumes")];
+        volume_roots.extend(info.iter().flat_map(|info| on_other_disks(&info.resources)));
+        // A missing disk has no volumes to hide.
+        volume_roots.retain(|directory| directory.parent().is_some_and(Path::is_dir));
+        for directory in volume_roots.iter().filter(|directory| !directory.is_dir()) {
+            // Only an existing directory can be mounted over, or get a rule.
+            let created = create_passable(directory);
+            created.map_err(|error| format!("cannot create {}: {error}", directory.display()))?;
         }
         // Use the outermost sandbox. Tasks can replace the directories inside a sandbox, so the
         // path of a nested sandbox cannot be trusted.
         let outermost = settings.work_dir.outermost(order.sandbox);
         let mut visible = self.volume_directories(order);
         visible.insert(outermost.ok_or("its sandbox is not in the work directory")?);
+        if let Some(mut hiding) = hiding {
+            // Landlock's rules cannot change later, when a custom executor gets further volumes.
+            if self.is_of_custom_executor(order) {
+                visible.extend(volume_roots);
+            }
+            hiding.visible.extend(visible);
+            spec.hiding = Some(hiding);
+            return Ok(());
+        }
         let bind = |source: PathBuf| {
             Some(Bind {
                 target: settings.isolation.mount_point(&source)?,
@@ -54,6 +65,13 @@ impl Containers {
         // host's mounts, from which `..` would lead to the hidden files.
         spec.program.working_dir = Some(order.sandbox.to_owned());
         Ok(())
+    }
+
+    fn is_of_custom_executor(&self, order: &Order<'_>) -> bool {
+        let id = order.name.first().and_then(|id| ContainerId::new(id).ok());
+        let history = self.settings().history.lock();
+        let executor = id.and_then(|id| history.executor_in(&id));
+        executor.is_some_and(ExecutorEntry::is_custom)
     }
 
     /// The directories of the persistent volumes that a container or its executor has.

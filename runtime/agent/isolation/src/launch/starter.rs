@@ -76,6 +76,10 @@ fn become_program(
     connect(stage, terminal)?;
     enter_directory(spec)?;
     umask(Mode::from_raw_mode(0o022));
+    if let Some(hiding) = &spec.hiding {
+        // The program's user may be unable to list the parents of the hidden files.
+        crate::fence::hide(hiding).cannot("hide the host's keys with Landlock")?;
+    }
     privileges::assume(account.map(|account| &account.ids), spec.capabilities)?;
     stage.end_with_parent()?;
     if spec.no_new_privs {

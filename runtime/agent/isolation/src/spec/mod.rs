@@ -98,6 +98,18 @@ pub struct ContainerSpec {
     /// Restricts writes to the working directory, if the kernel supports [Landlock](crate::fence).
     /// In that case this implies `no_new_privs`.
     pub is_fenced: bool,
+    /// Hides files with [Landlock](crate::fence::hide). Implies `no_new_privs`.
+    pub hiding: Option<Hiding>,
+}
+
+/// The files of the host that a program must not use.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Hiding {
+    /// Absolute paths without symlinks. They need not exist.
+    pub hidden: Vec<PathBuf>,
+    /// Directories that stay accessible, even inside hidden ones. Relative paths start at the
+    /// program's working directory.
+    pub visible: Vec<PathBuf>,
 }
 
 /// The program that a container runs, with its arguments, environment and working directory.

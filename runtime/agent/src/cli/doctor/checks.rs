@@ -118,6 +118,13 @@ pub(super) fn work_dir(survey: &Survey<'_>) -> Result<(), String> {
     }
 }
 
+pub(super) fn private_files(survey: &Survey<'_>) -> Result<(), String> {
+    if tepui_isolation::fence::is_available() {
+        return Ok(());
+    }
+    survey.all_of(&[Part::Pids, Part::Mounts])
+}
+
 /// Checks that each of the files is in one of the directories.
 fn find_all(names: &[&str], directories: &[PathBuf]) -> Result<(), String> {
     let is_missing = |name: &&str| {

@@ -100,11 +100,11 @@ pub(super) const NEEDS: [Need; 26] = [
     Need {
         name: "private_files",
         is_optional: false,
-        what: "PID and mount namespaces, to hide files in a secure cluster",
-        lost: "tasks can read the sandboxes and secrets of tasks with the same user, and the \
-                 host's keys if the agent is not root",
-        fix: FIX_FOR_NAMESPACES,
-        check: |survey| survey.all_of(&[Part::Pids, Part::Mounts]),
+        what: "PID and mount namespaces, or Landlock (Linux 5.19), to hide files in a secure \
+               cluster",
+        lost: "an agent of a secure cluster refuses tasks",
+        fix: "run the agent as root, or on a kernel with Landlock",
+        check: checks::private_files,
     },
     Need {
         name: "ipc_namespace",

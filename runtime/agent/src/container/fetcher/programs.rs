@@ -169,7 +169,11 @@ impl Fetch {
             ],
             ..self.isolation.base()
         };
-        let spec = self.confine(spec);
+        let mut spec = self.confine(spec);
+        spec.hiding = self.isolation.hiding()?;
+        if let Some(hiding) = &mut spec.hiding {
+            hiding.visible.push(PathBuf::from(OWN_SANDBOX));
+        }
         let input = files.input.map(Into::into);
         let mut launch = self
             .isolation

@@ -7,7 +7,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use tepui_http::secure;
-use tepui_isolation::spec::Mount;
+use tepui_isolation::fence;
+use tepui_isolation::spec::{Hiding, Mount};
+
+const CANNOT_HIDE: &str = "this agent of a secure cluster cannot hide its keys from tasks, so it \
+    runs none: run it as root with pid_namespace, or on Linux 5.19 or later with Landlock";
 
 impl Isolation {
     /// Whether the mounts from [`Isolation::covers`], which hide files of the host, are applied to
@@ -25,28 +29,48 @@ impl Isolation {
         self.has(Isolator::PrivateFiles) && self.has(Isolator::PidNamespace)
     }
 
+    /// Whether files must be hidden, but mounts cannot do it.
+    fn needs_landlock(&self) -> bool {
+        secure::is_on() && self.has(Isolator::PrivateFiles) && !self.can_hide()
+    }
+
+    /// What Landlock must hide from a program without an image. `None` if mounts hide the files, or
+    /// if nothing is hidden. The caller adds the directories that stay visible.
+    ///
+    /// # Errors
+    /// If this host cannot hide the files. The program must not start then.
+    pub(in crate::container) fn hiding(&self) -> Result<Option<Hiding>, String> {
+        if !self.needs_landlock() {
+            return Ok(None);
+        }
+        if !fence::is_available() {
+            return Err(String::from(CANNOT_HIDE));
+        }
+        Ok(Some(Hiding {
+            hidden: self.options.hidden.iter().map(|path| real(path)).collect(),
+            visible: Vec::new(),
+        }))
+    }
+
     /// Logs, once, which private files the tasks of a secure cluster can still access.
     pub fn warn_of_exposure(&self) {
         static WARNED: AtomicBool = AtomicBool::new(false);
         if !secure::is_on() || WARNED.swap(true, Ordering::Relaxed) {
             return;
         }
-        if !geteuid().is_root() {
-            tracing::warn!(
-                "tasks have this agent's user, so they can read this host's keys, that user's \
-                 credentials, and the files and secrets of each other: run the agent as root"
-            );
-        } else if self.trusts_tasks() {
+        if self.needs_landlock() && !fence::is_available() {
+            tracing::error!("{CANNOT_HIDE}");
+        }
+        if geteuid().is_root() && self.trusts_tasks() {
             tracing::warn!(
                 "tasks that run as root can read this host's keys, and the files and secrets of \
                  all other tasks: give few principals the user root, or remove --task_users=root"
             );
         }
-        if geteuid().is_root() && !self.can_hide() {
+        if !self.has(Isolator::PrivateFiles) {
             tracing::warn!(
-                "tasks can read the files and secrets of other tasks with the same user: hiding \
-                 them needs pid_namespace and private_files. Run 'tepui doctor' to see how to \
-                 fix this"
+                "tasks can read the files and secrets of other tasks with the same user, and any \
+                 keys that this user can read: remove private_files from --no_isolation"
             );
         }
     }
@@ -111,5 +135,14 @@ impl Isolation {
             }
         };
         self.hidden().into_iter().map(cover).collect()
+    }
+}
+
+/// Resolves the symlinks in the part of an absolute path that exists.
+fn real(path: &Path) -> PathBuf {
+    match (path.canonicalize(), path.parent().zip(path.file_name())) {
+        (Ok(found), _) => found,
+        (Err(_), Some((parent, name))) => real(parent).join(name),
+        (Err(_), None) => path.to_owned(),
     }
 }
