@@ -146,7 +146,6 @@ def setup() -> None:
     if not STORE and not TOKEN:
         print("there is no store and no token: run 'tepui init' or 'tepui join' on this host")
         return
-    run("systemctl", "enable", "--now", "tepui-cloud-guard.service")
     own = own_address()
     if not (NODE / "node.toml").exists():
         enter(own)

@@ -13,6 +13,10 @@ reload() { ! has_systemd || systemctl daemon-reload || true; }
 invoke() { has_systemd || return 0; "$(command -v deb-systemd-invoke || echo systemctl)" "$@"; }
 
 set_up() {
+  # Hosts that release 0.4.0 or earlier set up in a cloud require a unit that no longer exists, so
+  # their agent would not start.
+  [ "$package" != tepui ] ||
+    rm -f /etc/systemd/system/tepui-agent.service.requires/tepui-cloud-guard.service
   [ ! -e "/usr/lib/sysusers.d/$package.conf" ] || systemd-sysusers "$package.conf"
   [ ! -e "/usr/lib/tmpfiles.d/$package.conf" ] || systemd-tmpfiles --create "$package.conf"
   reload

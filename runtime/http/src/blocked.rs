@@ -1,5 +1,6 @@
-//! Keeps requests to servers that a task's author chooses away from the cluster network. The
-//! agent may connect to all apps, so it would otherwise fetch one group's data for another.
+//! Keeps requests to servers that a task's author chooses away from the cluster network and from a
+//! cloud's metadata service. The agent may connect to both, so it would otherwise fetch another
+//! group's data or the host's credentials for a task.
 
 use crate::failure::Failure;
 use crate::url::Url;
@@ -9,15 +10,27 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use tokio::net::lookup_host;
 
-/// The addresses of the cluster network, to which a client must not connect. There are none by
-/// default. Clones share them, so a change applies to existing clients.
+/// The addresses to which a client must not connect. There are none by default. Clones share them,
+/// so a change applies to existing clients.
 #[derive(Clone, Debug, Default)]
-pub struct BlockedAddresses(Arc<Mutex<Option<RangeInclusive<Ipv4Addr>>>>);
+pub struct BlockedAddresses {
+    network: Arc<Mutex<Option<RangeInclusive<Ipv4Addr>>>>,
+    metadata: Arc<[IpAddr]>,
+}
 
 impl BlockedAddresses {
-    /// Replaces the addresses.
+    /// Blocks these addresses of a metadata service.
+    #[must_use]
+    pub fn with_metadata(addresses: &[IpAddr]) -> BlockedAddresses {
+        BlockedAddresses {
+            network: Arc::default(),
+            metadata: addresses.iter().map(IpAddr::to_canonical).collect(),
+        }
+    }
+
+    /// Replaces the addresses of the cluster network.
     pub fn set(&self, addresses: Option<RangeInclusive<Ipv4Addr>>) {
-        *self.0.lock() = addresses;
+        *self.network.lock() = addresses;
     }
 
     /// Checks the server of `url` for a program that connects by itself. That program resolves the
@@ -26,7 +39,7 @@ impl BlockedAddresses {
     /// # Errors
     /// If the server has a blocked address.
     pub async fn check_server(&self, url: &Url) -> Result<(), Failure> {
-        if self.0.lock().is_none() {
+        if self.network.lock().is_none() && self.metadata.is_empty() {
             return Ok(());
         }
         // The program reports a name without an address.
@@ -36,12 +49,17 @@ impl BlockedAddresses {
 
     /// Fails if one of the `addresses` of the server of `url` is blocked.
     pub(crate) fn check(&self, url: &Url, addresses: &[SocketAddr]) -> Result<(), Failure> {
-        let Some(blocked) = self.0.lock().clone() else {
-            return Ok(());
-        };
+        let network = self.network.lock().clone();
         for address in addresses {
-            if let IpAddr::V4(address) = address.ip().to_canonical()
-                && blocked.contains(&address)
+            let address = address.ip().to_canonical();
+            if self.metadata.contains(&address) {
+                let reason = format!(
+                    "{address} is a cloud's metadata service, from which agents download nothing"
+                );
+                return Err(Failure::permanent(url, &reason));
+            }
+            if let IpAddr::V4(address) = address
+                && network.as_ref().is_some_and(|all| all.contains(&address))
             {
                 let reason = format!(
                     "{address} is on the cluster network, from which agents download nothing. Use \

@@ -32,6 +32,7 @@ mod launches;
 mod libmesos;
 mod mapped_ports;
 mod mesos_cli;
+mod metadata;
 mod names;
 mod nested;
 mod networks;

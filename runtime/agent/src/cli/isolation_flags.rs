@@ -4,12 +4,15 @@ use super::container_flags::ContainerFlags;
 use crate::container::devices::AllowedDevices;
 use crate::container::gpus::{self, Gpus};
 use crate::container::isolation::{Isolation, Isolator, Options};
+use crate::container::metadata::{self, Grant};
 use crate::container::run_dir::RunDir;
 use crate::container::sandbox::WorkDir;
 use clap::{ArgAction, Args, ValueEnum};
 use rustix::process::geteuid;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use tepui_http::BlockedAddresses;
 use tepui_isolation::cgroup::enclosing_service;
 use tepui_isolation::launch::ImagePlaces;
 use tepui_mesos::duration;
@@ -43,16 +46,30 @@ pub(crate) struct IsolationFlags {
     #[arg(long, env = "TEPUI_DENIED_USERS", value_delimiter = ',')]
     pub(super) denied_users: Vec<String>,
     /// Container protections to disable: memory, cpu, processes, devices, pid_namespace,
-    /// ipc_namespace, no_new_privileges, seccomp, disk, user_namespace, private_files. All are
-    /// enabled where the host supports them. Without user_namespace, root in an image is root on
-    /// the host, with fewer capabilities. A host without user namespaces runs images only if
-    /// user_namespace is listed here, or with --task_users=root.
+    /// ipc_namespace, no_new_privileges, seccomp, disk, user_namespace, private_files, metadata.
+    /// All are enabled where the host supports them. Without user_namespace, root in an image is
+    /// root on the host, with fewer capabilities. A host without user namespaces runs images only
+    /// if user_namespace is listed here, or with --task_users=root.
     #[arg(long, env = "TEPUI_NO_ISOLATION", value_delimiter = ',')]
     pub(super) no_isolation: Vec<Isolator>,
     /// Additional directories and files to hide from tasks in a secure cluster, for example a
     /// master's --work_dir. The agent's own directories and --security_dir are always hidden.
     #[arg(long, env = "TEPUI_HIDDEN_PATHS", value_delimiter = ',')]
     pub(super) hidden_paths: Vec<PathBuf>,
+    /// The apps, jobs and roles whose tasks may reach the cloud's metadata service, and so use the
+    /// host's role, for example app:/data/%,job:etl-%,role:spark [default: none].
+    #[arg(long, env = "TEPUI_METADATA_ACCESS", value_delimiter = ',')]
+    pub(super) metadata_access: Vec<Grant>,
+    /// The addresses of the cloud's metadata service. Tasks can use them only for DNS and UDP
+    /// [default: those of the common clouds].
+    #[arg(
+        long,
+        env = "TEPUI_METADATA_ADDRESSES",
+        value_delimiter = ',',
+        default_value = metadata::ADDRESSES,
+        hide_default_value = true
+    )]
+    pub(super) metadata_addresses: Vec<IpAddr>,
     /// Devices that all containers may use, for example /dev/fuse,/dev/kvm. Mesos' JSON format is
     /// accepted too. Harmless devices such as /dev/null are always allowed.
     #[arg(long, env = "TEPUI_ALLOWED_DEVICES", default_value = "")]
@@ -107,6 +124,14 @@ impl IsolationFlags {
         self.nvidia_gpu_devices.clone().unwrap_or_else(gpus::find)
     }
 
+    /// The addresses from which the agent itself downloads nothing for tasks.
+    pub(super) fn blocked_addresses(&self) -> BlockedAddresses {
+        if self.no_isolation.contains(&Isolator::Metadata) {
+            return BlockedAddresses::default();
+        }
+        BlockedAddresses::with_metadata(&self.metadata_addresses)
+    }
+
     /// Probes which isolation features the host supports, and logs the missing ones.
     pub(super) fn isolation(
         &self,
@@ -127,6 +152,8 @@ impl IsolationFlags {
             images: containers.image_places(work_dir.root()),
             favordynmods: self.cgroups_favordynmods,
             hidden,
+            metadata_addresses: self.metadata_addresses.clone(),
+            metadata_grants: self.metadata_access.clone(),
         });
         if !isolation.missing().is_empty() {
             tracing::warn!(

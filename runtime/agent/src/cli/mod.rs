@@ -49,7 +49,6 @@ use tepui_core::agent::{AgentNode, Config};
 use tepui_core::durable::WriteSequence;
 use tepui_core::model::{AgentInfo, Domain};
 use tepui_core::resources::{Attributes, Resources, Role};
-use tepui_http::BlockedAddresses;
 use tepui_mesos::duration;
 use tepui_process::access::Gate;
 use tepui_process::cli::flags::{EndWithParent, Listen, Logging, WireVersion, domain};
@@ -315,7 +314,7 @@ impl Flags {
         let config = self.config();
         let flags = &self.isolation;
         let isolation = flags.isolation(&self.containers, work_dir, &run_dir, privacy.hidden);
-        let blocked = BlockedAddresses::default();
+        let blocked = flags.blocked_addresses();
         let roots = self
             .containers
             .roots(&isolation, work_dir, &self.disk, &blocked);

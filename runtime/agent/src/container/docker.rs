@@ -249,6 +249,7 @@ impl Containers {
                 return Err(String::from("the container was destroyed meanwhile"));
             }
         };
+        self.block_metadata_in_engine(id, &running);
         let started = self.enter_docker(&docker, launch, task, running, directory.clone());
         let container = started.inspect_err(|_| {
             leave_tombstone();

@@ -6,6 +6,7 @@ mod numbering;
 
 use super::devices::AllowedDevices;
 use super::gpus::Gpus;
+use super::metadata::Grant;
 use super::privileges::IDS;
 use super::share::Share;
 use super::user::User;
@@ -13,10 +14,11 @@ use parking_lot::Mutex;
 use rustix::process::geteuid;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::net::IpAddr;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
-use tepui_isolation::cgroup::{Controller, Group, Groups, Limits};
+use tepui_isolation::cgroup::{Blocker, Controller, Group, Groups, Limits};
 use tepui_isolation::launch::{Helper, ImagePlaces, Part, Support, host_support};
 use tepui_isolation::spec::{self, Capabilities, ContainerSpec, Namespace, Seccomp};
 
@@ -48,10 +50,12 @@ pub enum Isolator {
     UserNamespace,
     /// In a secure cluster, a container sees no keys, work directories or other sandboxes.
     PrivateFiles,
+    /// A container cannot connect to a cloud's metadata service.
+    Metadata,
 }
 
 /// All isolators, with their names in `--no_isolation`, and Mesos' names for them in `--isolation`.
-const ISOLATORS: [(Isolator, &str, &str); 11] = [
+const ISOLATORS: [(Isolator, &str, &str); 12] = [
     (Isolator::Memory, "memory", "cgroups/mem"),
     (Isolator::Cpu, "cpu", "cgroups/cpu"),
     (Isolator::Processes, "processes", "cgroups/pids"),
@@ -63,6 +67,7 @@ const ISOLATORS: [(Isolator, &str, &str); 11] = [
     (Isolator::Disk, "disk", "disk/du"),
     (Isolator::UserNamespace, "user_namespace", ""),
     (Isolator::PrivateFiles, "private_files", ""),
+    (Isolator::Metadata, "metadata", ""),
 ];
 
 impl Isolator {
@@ -125,6 +130,10 @@ pub struct Options {
     /// The absolute paths to hide from tasks. They are hidden only once the agent has joined a
     /// secure cluster.
     pub hidden: Vec<PathBuf>,
+    /// The addresses of clouds' metadata services.
+    pub metadata_addresses: Vec<IpAddr>,
+    /// The apps, jobs and roles whose tasks may connect to those addresses.
+    pub metadata_grants: Vec<Grant>,
 }
 
 /// The isolation of an agent's containers.
@@ -139,6 +148,8 @@ pub struct Isolation {
     /// A shorter filter that has the same effect as `seccomp` on programs without Linux
     /// capabilities.
     plain_seccomp: Option<Seccomp>,
+    /// Blocks the metadata addresses, unless that isolator is missing.
+    blocker: Option<Blocker>,
     options: Options,
     /// The isolators that are disabled or unsupported, each with the reason.
     missing: BTreeMap<Isolator, String>,
@@ -170,7 +181,16 @@ impl Isolation {
                 None
             }
         };
+        let blocker = match Blocker::load(&options.metadata_addresses) {
+            _ if missing.contains_key(&Isolator::Metadata) => None,
+            Ok(blocker) => Some(blocker),
+            Err(error) => {
+                missing.insert(Isolator::Metadata, format!("cannot use BPF: {error}"));
+                None
+            }
+        };
         Isolation {
+            blocker,
             helper: Helper::own(),
             support,
             groups: Some(groups).filter(Groups::is_usable),
@@ -262,6 +282,20 @@ impl Isolation {
         if is_plain && is_usual && spec.capabilities.is_none() && self.plain_seccomp.is_some() {
             spec.seccomp.clone_from(&self.plain_seccomp);
         }
+    }
+
+    pub(super) fn metadata_grants(&self) -> &[Grant] {
+        &self.options.metadata_grants
+    }
+
+    /// Keeps the processes in `group` from the metadata service, if containers have that
+    /// protection.
+    pub(super) fn block_metadata(&self, group: Option<&Group>) -> Result<(), String> {
+        let Some((blocker, group)) = self.blocker.as_ref().zip(group) else {
+            return Ok(());
+        };
+        let attached = blocker.attach(group);
+        attached.map_err(|error| format!("cannot block the cloud's metadata service: {error}"))
     }
 
     /// The device files to add to containers with an image.
@@ -488,7 +522,12 @@ fn why_missing(groups: &Groups, support: &Support) -> BTreeMap<Isolator, String>
         .ok()
         .and_then(|()| support.of(Part::IdMaps).err())
         .map(|reason| (Isolator::UserNamespace, reason.to_string()));
-    controllers.chain(parts).chain(id_maps).collect()
+    let mut missing: BTreeMap<_, _> = controllers.chain(parts).chain(id_maps).collect();
+    if groups.parent_in_2().is_none() {
+        let reason = String::from("the agent cannot create cgroups in cgroup v2");
+        missing.insert(Isolator::Metadata, reason);
+    }
+    missing
 }
 
 #[cfg(test)]

@@ -227,6 +227,8 @@ impl Containers {
                 policy: settings.disk_policy,
                 quota_bytes: launch.and_then(|launch| self.sandbox_quota(launch)),
             },
+            may_reach_metadata: launch
+                .is_some_and(|launch| self.may_reach_metadata(launch.container_id.as_str())),
             stop: stop.clone(),
         };
         let fetched = fetch.fetch(uris);

@@ -198,6 +198,13 @@ impl Containers {
                 self.reclaim_gpus(share);
             }
             parts.group = isolation.group(id, order.outer.group, order.share)?;
+            if !order
+                .name
+                .first()
+                .is_some_and(|outermost| self.may_reach_metadata(outermost))
+            {
+                isolation.block_metadata(parts.group.as_ref())?;
+            }
             parts.root = image
                 .map(|image| settings.roots.make(id, image))
                 .transpose()?;

@@ -9,7 +9,7 @@ use object::{
 
 /// The BPF registers: one for the result, one for the program's argument, and the rest for values
 /// that are read from the argument.
-const RESULT: u8 = 0;
+pub(super) const RESULT: u8 = 0;
 const ARGUMENT: u8 = 1;
 const KIND: u8 = 2;
 const ACCESS: u8 = 3;
@@ -22,11 +22,11 @@ const SCRATCH: u8 = 6;
 const LOAD: u8 = 0x61;
 const AND: u8 = 0x57;
 const SHIFT_RIGHT: u8 = 0x77;
-const SET: u8 = 0xb7;
+pub(super) const SET: u8 = 0xb7;
 const COPY: u8 = 0xbf;
 const UNLESS_EQUAL: u8 = 0x55;
 const UNLESS_SAME: u8 = 0x5d;
-const RETURN: u8 = 0x95;
+pub(super) const RETURN: u8 = 0x95;
 
 /// The kernel's bits for the kinds of device access that a process can request: creating a device
 /// file, reading and writing.
@@ -36,7 +36,7 @@ const WRITE: i32 = 4;
 
 /// One BPF instruction, which takes eight bytes when it is encoded.
 #[derive(Clone, Copy)]
-struct Instruction {
+pub(super) struct Instruction {
     operation: u8,
     target: u8,
     source: u8,
@@ -44,8 +44,15 @@ struct Instruction {
     number: i32,
 }
 
+impl Instruction {
+    /// Makes a jump skip this many instructions.
+    pub(super) fn skipping(self, offset: i16) -> Instruction {
+        Instruction { offset, ..self }
+    }
+}
+
 /// Creates a BPF instruction whose operands are the register `target` and the constant `number`.
-fn with_number(operation: u8, target: u8, number: i32) -> Instruction {
+pub(super) fn with_number(operation: u8, target: u8, number: i32) -> Instruction {
     Instruction {
         operation,
         target,
@@ -65,7 +72,7 @@ fn with_source(operation: u8, target: u8, source: u8) -> Instruction {
 
 /// Returns the instruction that loads 32 bits from `offset` in the program's argument into the
 /// register `target`.
-fn load(target: u8, offset: i16) -> Instruction {
+pub(super) fn load(target: u8, offset: i16) -> Instruction {
     Instruction {
         offset,
         ..with_source(LOAD, target, ARGUMENT)
@@ -128,15 +135,9 @@ fn allow(device: &Device) -> Vec<Instruction> {
     code
 }
 
-/// Wraps the program in an ELF object file, the only form in which the BPF library accepts it.
-pub fn object_file(devices: &[Device]) -> Result<Vec<u8>, write::Error> {
-    let endianness = if cfg!(target_endian = "big") {
-        Endianness::Big
-    } else {
-        Endianness::Little
-    };
+pub(super) fn encode(instructions: &[Instruction]) -> Vec<u8> {
     let mut code = Vec::new();
-    for instruction in instructions(devices) {
+    for instruction in instructions {
         let target = instruction.target;
         let source = instruction.source;
         let registers = if cfg!(target_endian = "big") {
@@ -148,6 +149,17 @@ pub fn object_file(devices: &[Device]) -> Result<Vec<u8>, write::Error> {
         code.extend(instruction.offset.to_ne_bytes());
         code.extend(instruction.number.to_ne_bytes());
     }
+    code
+}
+
+/// Wraps the program in an ELF object file, the only form in which the BPF library accepts it.
+pub fn object_file(devices: &[Device]) -> Result<Vec<u8>, write::Error> {
+    let endianness = if cfg!(target_endian = "big") {
+        Endianness::Big
+    } else {
+        Endianness::Little
+    };
+    let code = encode(&instructions(devices));
     let mut file = Object::new(BinaryFormat::Elf, Architecture::Bpf, endianness);
     // The library infers the program's type from the name of its section.
     let section = file.add_section(Vec::new(), b"cgroup/dev".to_vec(), SectionKind::Text);

@@ -21,8 +21,8 @@ impl Hierarchies {
     }
 
     /// The cgroup of process `pid`, in those hierarchies where its path contains `name`. `None` if
-    /// there are none. Use the result only for [`Group::statistics`], because the cgroup belongs to
-    /// the program that created it.
+    /// there are none. Use the result only for [`Group::statistics`] and a
+    /// [`Blocker`](super::Blocker), because the cgroup belongs to the program that created it.
     #[must_use]
     pub fn group_of(&self, pid: u32, name: &str) -> Option<Group> {
         let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;

@@ -17,9 +17,11 @@
 //! - [`Limits`] and [`Device`] define what a container may use.
 //! - [`Group::limitation`] and [`Group::out_of_memory`] report OOM kills.
 //! - [`Statistics`] is a container's usage, and [`Bounds`] the limit on all containers together.
+//! - [`Blocker`] keeps a container from connecting to some addresses.
 //! - [`Hierarchies`] measures containers that other programs created.
 //! - [`leave_service`] and [`enclosing_service`] let processes survive the agent's service.
 
+mod blocker;
 mod bounds;
 mod device;
 mod device_code;
@@ -42,6 +44,7 @@ mod service;
 mod statistics;
 mod view;
 
+pub use blocker::Blocker;
 pub use bounds::Bounds;
 pub use device::{Device, DeviceKind};
 pub use error::Error;

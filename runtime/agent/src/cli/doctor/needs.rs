@@ -2,7 +2,7 @@
 //! `docs/reference/host-requirements.md` in sync.
 
 use super::checks::{self, Survey};
-use tepui_isolation::cgroup::Controller;
+use tepui_isolation::cgroup::{Blocker, Controller};
 use tepui_isolation::launch::Part;
 
 /// A requirement that the agent has of its host, with a function that checks it. The string fields
@@ -31,7 +31,7 @@ const FIX_FOR_CGROUPS: &str = "run the agent as root, or on cgroup v2 with `Dele
 
 const FIX_FOR_NAMESPACES: &str = "run the agent as root; in a container, with `--privileged`";
 
-pub(super) const NEEDS: [Need; 26] = [
+pub(super) const NEEDS: [Need; 27] = [
     Need {
         name: "linux",
         is_optional: false,
@@ -138,6 +138,18 @@ pub(super) const NEEDS: [Need; 26] = [
         fix: "upgrade the kernel and allow user namespaces, or accept the risk with \
                  `--no_isolation=user_namespace`",
         check: |survey| survey.all_of(&[Part::IdMaps]),
+    },
+    Need {
+        name: "metadata",
+        is_optional: true,
+        what: "BPF on cgroup v2",
+        lost: "in a cloud, tasks can reach the metadata service, and use the host's role",
+        fix: "run the agent as root, on a host with cgroup v2",
+        check: |_| {
+            Blocker::load(&[])
+                .map(drop)
+                .map_err(|error| error.to_string())
+        },
     },
     Need {
         name: "networks",

@@ -106,8 +106,8 @@ impl Fetcher {
         self.cache.clear_unused()
     }
 
-    /// Refuses a URL of any scheme whose server is on the cluster network. This is for programs
-    /// that connect by themselves.
+    /// Refuses a URL of any scheme whose server has a blocked address. This is for programs that
+    /// connect by themselves.
     pub(super) async fn check_server(&self, url: &str) -> Result<(), String> {
         let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
         let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();

@@ -117,6 +117,9 @@ impl Confined {
         let resources = Resources::parse(RESOURCES, &Role::any());
         let share = Share::from(resources.expect("the constant is valid"));
         confined.group = fetch.isolation.group(&confined.id, None, Some(&share))?;
+        if !fetch.may_reach_metadata {
+            fetch.isolation.block_metadata(confined.group.as_ref())?;
+        }
         Ok(confined)
     }
 }

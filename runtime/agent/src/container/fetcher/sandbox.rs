@@ -48,6 +48,8 @@ pub(in crate::container) struct Fetch {
     pub(in crate::container) user: Arc<User>,
     /// The limits on the disk space that the fetched files may use.
     pub(in crate::container) room: Room,
+    /// Whether the fetch's programs may use the host's role in a cloud.
+    pub(in crate::container) may_reach_metadata: bool,
     /// The signal that cancels the fetch.
     pub(in crate::container) stop: Stop,
 }
@@ -169,7 +171,9 @@ impl Fetch {
         source: &Source,
         lines: &mut Lines,
     ) -> Result<Option<Cached>, String> {
-        let key = (self.user.id(), value.to_owned());
+        // Other tasks of this user must not get a file that the host's role has fetched.
+        let has_role = self.may_reach_metadata && matches!(source, Source::Hadoop(_));
+        let key = (self.user.id(), format!("{has_role} {value}"));
         let Some(entry) = self.fetcher.cache.file(key) else {
             return Ok(None);
         };
