@@ -39,8 +39,11 @@ impl BlockedAddresses {
     /// # Errors
     /// If the server has a blocked address.
     pub async fn check_server(&self, url: &Url) -> Result<(), Failure> {
-        if self.network.lock().is_none() && self.metadata.is_empty() {
-            return Ok(());
+        if self.network.lock().is_none() {
+            // A lookup would delay each start on a host without a name server, and a container's
+            // cgroup blocks the metadata service anyway.
+            let given = url.host.parse().map(|ip| SocketAddr::new(ip, url.port));
+            return self.check(url, given.ok().as_slice());
         }
         // The program reports a name without an address.
         let found = lookup_host((url.host.as_str(), url.port)).await;
