@@ -21,7 +21,7 @@ variable "package_sha256" {
 }
 
 variable "agents" {
-  description = "The size of the agent group. It grows above min while CPU usage exceeds 60 %."
+  description = "The size of the agent group. It grows above min while CPU usage exceeds 60 %, and never shrinks."
   default     = { min = 2, max = 10 }
 }
 

@@ -49,6 +49,12 @@ templates = [
 data = [one["LaunchTemplateVersions"][0]["LaunchTemplateData"] for one in templates]
 [template] = [one for one in data if one["SecurityGroupIds"] == [group["GroupId"]]]
 assert template["MetadataOptions"]["HttpTokens"] == "required"
+[disk] = template["BlockDeviceMappings"]
+assert disk["Ebs"].get("DeleteOnTermination") is False, disk
+# The mock of CloudFormation creates no scaling policies.
+if role_prefix == "tofu":
+    [policy] = boto3.client("autoscaling").describe_policies()["ScalingPolicies"]
+    assert policy["TargetTrackingConfiguration"].get("DisableScaleIn"), policy
 for reservation in ec2.describe_instances(Filters=own)["Reservations"]:
     for host in reservation["Instances"]:
         found = ec2.describe_instance_attribute(InstanceId=host["InstanceId"], Attribute="userData")

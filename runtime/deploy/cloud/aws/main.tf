@@ -123,8 +123,9 @@ resource "aws_instance" "master" {
   tags                   = { Name = "${var.name}-master-${count.index + 1}" }
   metadata_options { http_tokens = "required" }
   root_block_device {
-    volume_size = var.disk_gb
-    encrypted   = true
+    volume_size           = var.disk_gb
+    encrypted             = true
+    delete_on_termination = false
   }
   # Changing these would replace or stop all masters at once. Use -replace on one at a time.
   lifecycle { ignore_changes = [ami, user_data, key_name, instance_type] }
@@ -143,6 +144,8 @@ resource "aws_launch_template" "agent" {
     ebs {
       volume_size = var.disk_gb
       encrypted   = true
+      # The group also ends instances to balance its zones, and after a failed health check.
+      delete_on_termination = false
     }
   }
 }
@@ -163,7 +166,8 @@ resource "aws_autoscaling_policy" "cpu" {
   autoscaling_group_name = aws_autoscaling_group.agents.name
   policy_type            = "TargetTrackingScaling"
   target_tracking_configuration {
-    target_value = 60
+    target_value     = 60
+    disable_scale_in = true # An idle host can still have persistent volumes.
     predefined_metric_specification { predefined_metric_type = "ASGAverageCPUUtilization" }
   }
 }

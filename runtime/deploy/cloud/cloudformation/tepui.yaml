@@ -103,7 +103,9 @@ Resources:
         SecurityGroupIds: [!Ref Hosts]
         IamInstanceProfile: {Name: !Ref AgentProfile}
         MetadataOptions: {HttpTokens: required}
-        BlockDeviceMappings: [{DeviceName: !Ref RootDevice, Ebs: {VolumeSize: !Ref DiskGb, Encrypted: true}}]
+        # The group also ends instances to balance its zones, and after a failed health check.
+        BlockDeviceMappings: [{DeviceName: !Ref RootDevice,
+          Ebs: {VolumeSize: !Ref DiskGb, Encrypted: true, DeleteOnTermination: false}}]
         UserData:
           # A copy of cloud-init/user-data.yaml. `lint` checks that the two are identical.
           Fn::Base64: !Sub
@@ -175,7 +177,9 @@ Resources:
       AutoScalingGroupName: !Ref Agents
       PolicyType: TargetTrackingScaling
       TargetTrackingConfiguration:
-        {TargetValue: 60, PredefinedMetricSpecification: {PredefinedMetricType: ASGAverageCPUUtilization}}
+        TargetValue: 60
+        DisableScaleIn: true # An idle host can still have persistent volumes.
+        PredefinedMetricSpecification: {PredefinedMetricType: ASGAverageCPUUtilization}
 
 Outputs:
   SshAddress: {Value: !GetAtt Master1.PublicIp}

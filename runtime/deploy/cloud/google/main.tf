@@ -134,6 +134,7 @@ resource "google_compute_instance_template" "agent" {
     source_image = var.image
     disk_size_gb = var.disk_gb
     disk_type    = "pd-balanced"
+    auto_delete  = false # The group also deletes instances to balance its zones.
   }
   network_interface { subnetwork = google_compute_subnetwork.this["agent"].id }
   service_account {
@@ -147,12 +148,15 @@ resource "google_compute_region_instance_group_manager" "agents" {
   name               = "${var.name}-agents"
   base_instance_name = "${var.name}-agent"
   version { instance_template = google_compute_instance_template.agent.self_link_unique }
+  # A repair would recreate the disk from the image, without its persistent volumes.
+  instance_lifecycle_policy { default_action_on_failure = "DO_NOTHING" }
 }
 
 resource "google_compute_region_autoscaler" "agents" {
   name   = "${var.name}-agents"
   target = google_compute_region_instance_group_manager.agents.id
   autoscaling_policy {
+    mode            = "ONLY_SCALE_OUT" # An idle host can still have persistent volumes.
     min_replicas    = var.agents.min
     max_replicas    = var.agents.max
     cooldown_period = 180
