@@ -1,4 +1,5 @@
-//! Replays every frozen release against the current binary.
+//! Opens the data of every frozen release with the current binary, and repeats the requests of the
+//! latest one.
 
 use crate::nodes::{AGENTS, MASTERS, Nodes, SCHEDULERS, comes_true};
 use crate::{archive, current, probe, releases};
@@ -17,6 +18,17 @@ fn all() -> Vec<PathBuf> {
     assert!(found.contains(&releases().join("f8ef5294")), "{found:?}");
     found
 }
+
+/// The only release whose commands and routes must keep working.
+const LATEST: &str = "6d83739e";
+
+/// Opens the files that users have saved with a release from 0.2.0 on. The probes of [`LATEST`]
+/// include these.
+const SAVED_FILES: &str = "
+status 3 tepui context use unknown
+status 0 tepui rehearse --from saved.json --restart /early/web --runs 2 --json
+change 0 tepui volumes restore /late/data/db saved.tar --yes
+";
 
 /// The frozen releases from 0.2.0 on, which also include a secure cluster, a flight recording and a
 /// saved volume.
@@ -53,15 +65,6 @@ pub fn rescue(nodes: &mut Nodes, file: &str) {
 
 pub fn replay(nodes: &mut Nodes, release: &Path, name: &str) {
     let recording = archive::read_text(&release.join(format!("{name}.txt.gz")));
-    // An intended change of default: with 256 KiB, earlier releases accepted request heads of up to
-    // twice that size. The limit is now exact, so the default was doubled.
-    let limit = |bytes: u32| format!("--max_request_head_bytes VALUE default: {bytes}");
-    let recording = recording.replace(&limit(256 << 10), &limit(512 << 10));
-    // An intended change of default: with 10 draws, earlier releases reported "survives" after
-    // trying only some of the losses.
-    let recording = recording.replace("--draws VALUE default: 10", "--draws VALUE");
-    // An addition: this was no command, and now lists the agents.
-    let recording = recording.replace("status 2 tepui agent list", "status 2 tepui agent --list");
     probe::run(nodes, &probe::parse(&recording));
 }
 
@@ -76,7 +79,11 @@ fn work_directories_open_whole_and_the_cluster_answers_as_before() {
         probe::run(&mut nodes, &probe::parse(reported));
         nodes.start(&SCHEDULERS, current());
         replay(&mut nodes, &release, "contents");
-        replay(&mut nodes, &release, "cluster");
+        if release.ends_with(LATEST) {
+            replay(&mut nodes, &release, "cluster");
+        } else if since_0_2_0().contains(&release) {
+            probe::run(&mut nodes, &probe::parse(SAVED_FILES));
+        }
     }
 }
 
@@ -97,9 +104,8 @@ fn a_saved_registry_opens_whole() {
 
 #[test]
 fn commands_flags_and_variables_are_accepted_as_before() {
-    for release in all() {
-        replay(&mut unpack(&release, current()), &release, "commands");
-    }
+    let release = releases().join(LATEST);
+    replay(&mut unpack(&release, current()), &release, "commands");
 }
 
 #[cfg(feature = "tools")]

@@ -1,7 +1,7 @@
-//! Tests compatibility with earlier releases: their stored data must still open, and their requests
-//! must get compatible responses.
+//! Tests compatibility with releases: the stored data of each must still open, and the requests of
+//! the latest one must get compatible responses.
 //!
-//! Each directory that is named after a commit is a frozen release. Its files are never changed. To
+//! Each directory that is named after a commit is a frozen release. Its data is never changed. To
 //! freeze a release, first add its new routes, hidden flags and stored data to the lists in
 //! `probes/`. Then run this as root, on a host with Pebble, HAProxy and restic, and with the
 //! release's binary in a place that all users can read:

@@ -71,7 +71,7 @@ change 0 TEPUI_TOKEN=@shop@ tepui run --job shop-step --yes
 status 0 tepui apps /shop/step-@steps@ --json => /0/app/running=1 /0/instances/0/id>task-@steps@
 "#;
 
-/// Commands that are refused until all hosts run 0.4.0 or later.
+/// Commands that must work once all hosts are upgraded.
 const NEW_FEATURES: [&str; 4] = [
     "notify ping http://127.0.0.1:9/ping",
     "run prefix.json --yes --timeout 60s",
