@@ -215,19 +215,6 @@ pub fn run(command: &Command, around: &mut Environment<'_>) -> u8 {
     failure.code
 }
 
-/// Whether a command that only reads prints anything. Its output is discarded.
-///
-/// # Errors
-/// If it fails for another reason than that it has found nothing that the user may see.
-pub(crate) fn prints(command: &Command, around: &mut Environment<'_>) -> Result<bool, Failure> {
-    let captured = around.capture(&mut |around| dispatch(command, around));
-    match captured.result {
-        Ok(()) => Ok(!captured.out.is_empty()),
-        Err(failure) if [code::MISSING, code::REFUSED].contains(&failure.code) => Ok(false),
-        Err(failure) => Err(failure),
-    }
-}
-
 /// Opens a session with the cluster that the flags name.
 pub(crate) fn with(
     around: &mut Environment<'_>,

@@ -46,15 +46,6 @@ pub fn run(command: &Command, program: fn() -> clap::Command) -> Result<ExitCode
     within(program, &mut |around| crate::run(command, around)).map(ExitCode::from)
 }
 
-/// Whether a command that only reads prints anything. Its output is discarded.
-///
-/// # Errors
-/// If the cluster cannot answer.
-pub fn prints(command: &Command) -> Result<bool, Failure> {
-    let mut probe = |around: &mut Environment<'_>| crate::command::prints(command, around);
-    Ok(within(clap::Command::default, &mut probe)??)
-}
-
 /// Sends a GET request for a path to the leader, and returns the body.
 pub type Get<'a> = &'a mut dyn FnMut(&str) -> Result<Vec<u8>, Failure>;
 
@@ -140,7 +131,7 @@ struct Outside {
     /// The signal that has arrived last.
     interrupt: SignalKind,
     /// The version of the registry that the latest data of a scheduler includes, and the master
-    /// that has sent it. Masters of 0.3.0 send none.
+    /// that has sent it.
     version: Option<(u64, String)>,
     /// Set once the command follows changes.
     pace: Option<Pace>,

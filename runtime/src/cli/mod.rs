@@ -164,28 +164,9 @@ const MESOS_COMMANDS: [&str; 6] = ["master", "masters", "agent", "local", "execu
 fn parse_arguments() -> Result<Arguments, Failure> {
     let mut line = std::env::args_os();
     let name = line.next().unwrap_or_default();
-    let line_of = |words: &[OsString]| [std::slice::from_ref(&name), words].concat();
     let translation = grammar::translate(&Vec::from_iter(line));
-    let meant = translation.meant.map(|words| parse(&line_of(&words)));
-    let finds = |probe: &[OsString]| match parse(&line_of(probe)).map(|parsed| parsed.command) {
-        Ok(Command::Daily(probe)) => daily::prints(&probe),
-        _ => Ok(false),
-    };
-    if let Some(as_name) = translation.as_name
-        && let Ok(arguments) = parse(&line_of(&as_name.words))
-    {
-        let is_name = match (&meant, &as_name.probe) {
-            (Ok(Ok(_)), Some(probe)) => finds(probe)?,
-            _ => true,
-        };
-        if is_name {
-            report(as_name.note);
-            return Ok(arguments);
-        }
-    }
-    let arguments = meant
-        .map_err(Failure::usage)?
-        .unwrap_or_else(|error| error.exit());
+    let words = translation.meant.map_err(Failure::usage)?;
+    let arguments = parse(&[vec![name], words].concat()).unwrap_or_else(|error| error.exit());
     if let Some(note) = translation.note {
         report(note);
     }

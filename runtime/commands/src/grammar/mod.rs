@@ -11,7 +11,6 @@ pub use foreign::{FOREIGN_COMMANDS, unknown};
 pub use misuse::{MISUSES, with_advice};
 pub use nouns::{Meaning, NOUNS, Noun};
 
-use crate::text::command;
 use std::ffi::OsString;
 
 /// The four verbs, in the order of [`Noun::verbs`], each followed by its synonyms.
@@ -46,59 +45,19 @@ const COMMON_FLAGS: [(&str, usize); 8] = [
     ("-o", 2),
 ];
 
-/// The spellings after which earlier releases read any word as a name or a search term.
-const SEARCHES: &[&str] = &[
-    "apps",
-    "app",
-    "jobs",
-    "job",
-    "tasks",
-    "task",
-    "volumes",
-    "volume",
-    "agents",
-    "nodes",
-    "node",
-    "slaves",
-    "frameworks",
-    "framework",
-    "roles",
-    "role",
-    "offers",
-    "events",
-    "audit",
-    "metrics",
-];
-
 /// What a command line stands for. No list of words includes the program's name.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Translation {
     /// The arguments to run, or advice on what to type instead.
     pub meant: Result<Vec<OsString>, String>,
-    /// Present if the verb could also be a name or a search term.
-    pub as_name: Option<AsName>,
     /// A line for standard error, for a noun that means something else in other tools.
     pub note: Option<&'static str>,
-}
-
-/// The other reading of a command line such as `tepui apps list`: the apps that match `list`.
-/// Scripts may rely on it, so it takes precedence if anything matches, or the verb's reading is
-/// invalid.
-#[derive(Debug, PartialEq, Eq)]
-pub struct AsName {
-    pub words: Vec<OsString>,
-    /// A command that prints something if anything matches. `None` if the command waits for
-    /// matches, which need not exist yet.
-    pub probe: Option<Vec<OsString>>,
-    /// Tells the user which reading was chosen.
-    pub note: String,
 }
 
 impl Translation {
     fn only(words: Vec<OsString>) -> Translation {
         Translation {
             meant: Ok(words),
-            as_name: None,
             note: None,
         }
     }
@@ -113,9 +72,7 @@ pub fn translate(words: &[OsString]) -> Translation {
         return Translation::only(vec!["--version".into()]);
     }
     if let Some(noun) = noun_at_start(first, second) {
-        let mut translation = of_noun(noun, &words[1..]);
-        translation.as_name.take_if(|_| !SEARCHES.contains(&first));
-        return translation;
+        return of_noun(noun, &words[1..]);
     }
     // These two are commands, whose argument may be a task or an app that is named `apps`.
     if let Some(noun) = Noun::named(second)
@@ -123,10 +80,7 @@ pub fn translate(words: &[OsString]) -> Translation {
         && verb(first).is_some()
     {
         let swapped = [&words[..1], &words[2..]].concat();
-        return Translation {
-            as_name: None,
-            ..of_noun(noun, &swapped)
-        };
+        return of_noun(noun, &swapped);
     }
     let mut words = words.to_vec();
     if first == "help"
@@ -181,19 +135,8 @@ fn common_flags(words: &[OsString]) -> usize {
     }
 }
 
-fn connection_flags(mut words: &[OsString]) -> Vec<OsString> {
-    let mut found = Vec::new();
-    while !words.is_empty() && words[0] != "--" {
-        let length = connection_flag(words);
-        found.extend_from_slice(&words[..length]);
-        words = &words[length.max(1)..];
-    }
-    found
-}
-
 /// Translates the words that follow a noun.
 fn of_noun(noun: &'static Noun, words: &[OsString]) -> Translation {
-    let literal = [&[noun.command.into()], words].concat();
     let mut at = 0;
     while let length @ 1.. = connection_flag(&words[at..]) {
         at += length;
@@ -205,10 +148,10 @@ fn of_noun(noun: &'static Noun, words: &[OsString]) -> Translation {
     let Some(meaning) = meaning(noun, typed, next) else {
         return Translation {
             note: noun.note,
-            ..Translation::only(literal)
+            ..Translation::only([&[noun.command.into()], words].concat())
         };
     };
-    let (meant, instead) = match meaning {
+    let meant = match meaning {
         Meaning::Runs(target) => {
             let mut meant = Vec::from_iter(target.split(' ').map(OsString::from));
             let end = rest.iter().position(|word| word == "--");
@@ -216,27 +159,15 @@ fn of_noun(noun: &'static Noun, words: &[OsString]) -> Translation {
             // The target may end with a flag whose value is the name.
             let (name, own) = own.split_at(usize::from(is_name(next)));
             meant.extend([name, common, own, &words[..at], trailing].concat());
-            let shown = Vec::from_iter(meant.iter().map(|word| word.to_string_lossy()));
-            let shown = command(&Vec::from_iter(shown.iter().map(AsRef::<str>::as_ref)));
-            (Ok(meant), format!("For the verb, run: {shown}"))
+            Ok(meant)
         }
         Meaning::Elsewhere(advice) => {
-            let text = format!("there is no command '{} {typed}'. {advice}", noun.names[0]);
-            (Err(text), advice.to_owned())
+            let name = noun.names[0];
+            Err(format!("there is no command '{name} {typed}'. {advice}"))
         }
     };
-    let probe = [noun.command, typed, "--json"].map(OsString::from);
-    let waits = words
-        .iter()
-        .any(|word| word.to_string_lossy().starts_with("--until"));
-    let as_name = Some(AsName {
-        words: literal,
-        probe: (!waits).then(|| [&probe[..], &connection_flags(words)].concat()),
-        note: format!("'{typed}' is read as a name to search for. {instead}"),
-    });
     Translation {
         meant,
-        as_name,
         note: noun.note,
     }
 }
@@ -326,16 +257,6 @@ mod tests {
             "apps /list",
         ] {
             assert_eq!(translate(&words(line)), Translation::only(words(line)));
-        }
-    }
-
-    #[test]
-    fn a_verb_that_could_be_a_name_is_looked_up_in_the_same_cluster() {
-        let found = translate(&words("task delete web.1 -y --context prod")).as_name;
-        let probe = words("tasks delete --json --context prod");
-        assert_eq!(found.unwrap().probe, Some(probe));
-        for new_form in ["delete task web.1", "container rm web.1", "service ls"] {
-            assert_eq!(translate(&words(new_form)).as_name, None);
         }
     }
 }

@@ -17,7 +17,7 @@ fn start() -> (Cluster, impl Sized) {
 }
 
 #[test]
-fn a_verb_stays_a_name_where_something_has_it() {
+fn a_verb_is_a_verb_even_if_something_has_its_name() {
     let (site, _service) = start();
     let mut web = app("web");
     web["labels"] = json!({ "team": "shop" });
@@ -28,21 +28,14 @@ fn a_verb_stays_a_name_where_something_has_it() {
     assert!(says(&site, &["app", "show", "/web"]).starts_with("/web  running"));
 
     says(&site, &["run", &file(&site, &app("list"))]);
-    let (code, out, errors) = run(&site, &["apps", "list"]);
-    assert!(code == 0 && out.starts_with("/list  running"), "{out}");
-    assert!(errors.contains("is read as a name"), "{errors}");
-
-    // These searches succeed although nothing matches.
-    assert_eq!(says(&site, &["events", "remove"]), "");
-    says(&site, &["tasks", "logs", "--until", "count=0"]);
-    assert_eq!(says(&site, &["apps", "/web", "-o", "name"]), "/web\n");
-
-    // This has always been a search for two words, and must not kill anything.
-    says(&site, &["run", &file(&site, &app("delete"))]);
-    let task = says(&site, &["tasks", "delete", "-o", "name"]);
-    assert!(task.starts_with("delete."), "{task}");
-    says(&site, &["tasks", "delete", task.trim()]);
-    assert!(says(&site, &["tasks", task.trim()]).contains("running"));
+    let listed = says(&site, &["apps", "list", "-o", "name"]);
+    assert_eq!(listed, "/list\n/web\n");
+    assert_eq!(
+        says(&site, &["apps", "-o", "name", "--", "list"]),
+        "/list\n"
+    );
+    assert!(says(&site, &["apps", "--", "list"]).starts_with("/list  running"));
+    assert!(says(&site, &["apps", "show", "list"]).starts_with("/list  running"));
 }
 
 #[test]
