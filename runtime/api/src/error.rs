@@ -74,12 +74,6 @@ const NO_SCHEDULER: [&str; 2] = ["No scheduler of ", "There is no scheduler of "
 /// What precedes the name of an action, a permission or a setting that a server cannot decode.
 const UNKNOWN_NAMES: [&str; 2] = ["unknown variant `", "unknown field `"];
 
-/// How the app scheduler and the job scheduler refuse an external volume.
-const EXTERNAL_VOLUME: [&str; 2] = [
-    "External volumes are not supported",
-    "'external' is not supported",
-];
-
 /// Stands between the name of an unreachable server and the reason, in an error without a code.
 /// Released commands retry after such an error, so the words must not change.
 pub const NO_ANSWER: &str = " does not answer: ";
@@ -115,8 +109,8 @@ impl ErrorCode {
         }
     }
 
-    /// Classifies an error that has no code: one from a master before 0.4.0, from a scheduler, or
-    /// in plain text. Only this module decides by the wording of an error.
+    /// Classifies an error that has no code: one from a scheduler, or in plain text. Only this
+    /// module decides by the wording of an error.
     #[must_use]
     pub fn of_message(status: u16, text: &str) -> ErrorCode {
         let begins = |starts: &[&str]| starts.iter().any(|start| text.starts_with(start));
@@ -157,12 +151,6 @@ pub fn unknown_name(text: &str) -> Option<&str> {
     let mut starts = UNKNOWN_NAMES.iter();
     let rest = starts.find_map(|start| rest.strip_prefix(start))?;
     Some(rest.split_once('`')?.0)
-}
-
-/// Whether a scheduler has refused an external volume. Release 0.3.0 takes a named volume for one.
-#[must_use]
-pub fn refuses_external_volume(text: &str) -> bool {
-    EXTERNAL_VOLUME.iter().any(|words| text.contains(words))
 }
 
 /// The body of an error response.

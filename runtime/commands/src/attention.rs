@@ -95,7 +95,6 @@ fn of_hoarders(faults: &[Fault]) -> impl Iterator<Item = String> {
 /// holds, which tasks it stops, and who hoards offers meanwhile.
 pub fn add_claim(session: &mut Session<'_, '_>, name: &str, sentences: &mut Vec<String>) {
     let filter = term("name", '=', name);
-    // Masters of release 0.2.0 do not have this list.
     let Ok((claims, _)) = first::<ClaimRow>(session, "claims", &ListRequest::first(&filter, 1))
     else {
         return;

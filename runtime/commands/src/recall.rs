@@ -13,8 +13,7 @@ pub fn tasks(session: &mut Session<'_, '_>, part: &str) -> bool {
     struct Recalled {
         added: usize,
     }
-    // Ignore errors: masters of earlier releases lack this route, and the command can continue with
-    // the tasks that they list.
+    // Ignore errors: the command can continue with the tasks that the masters list.
     let mut ask = || session.view::<Recalled>(&format!("sandboxes?name={}", encoded(part)));
     // A task id is used as the name of its sandbox directory, so it cannot contain a slash.
     !part.contains('/') && ask().is_ok_and(|answer| answer.added > 0)

@@ -134,13 +134,7 @@ impl Session<'_, '_> {
         body: Option<&impl Serialize>,
     ) -> Result<T, Failure> {
         let json = body.map(|body| serde_json::to_string(body).expect("keys are strings"));
-        let answer = match self.read(path, json.as_deref()) {
-            Err(failure) if failure.cause == Some(ErrorCode::UnknownRoute) => {
-                let why = format!("the leader has no route {path}: upgrade all masters first");
-                return Err(Failure::new(code::FAILED, why));
-            }
-            answer => answer?,
-        };
+        let answer = self.read(path, json.as_deref())?;
         self.parsed(if answer.is_empty() { b"null" } else { &answer })
     }
 

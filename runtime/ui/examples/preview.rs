@@ -116,7 +116,6 @@ fn serve(world: &World, mut stream: TcpStream) -> Option<()> {
         query,
         body: &String::from_utf8_lossy(&body),
         accept_json: false,
-        user_agent: "",
         now: world.now(),
         caller: &Caller::default(),
         policy: &AllowAll,

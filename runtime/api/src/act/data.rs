@@ -33,17 +33,6 @@ fn effects(all: &Listed, agents: &[String]) -> Vec<String> {
     let volumes = all.volumes.iter().chain(&all.named_volumes);
     let affected: Vec<&Volume> = volumes.filter(is_affected).collect();
     let mut effects = Vec::new();
-    if all.reclaims_early.is_none() && !affected.is_empty() {
-        let apps = affected
-            .iter()
-            .take(NAMED)
-            .map(|one| start(&one.app_id, 100));
-        return vec![format!(
-            "Warning: the scheduler runs an earlier release. It starts the instances of {} on \
-             EMPTY volumes, and DELETES their data if the host returns. Upgrade it first.",
-            Vec::from_iter(apps).join(", ")
-        )];
-    }
     for volume in affected.iter().take(NAMED) {
         let app = start(volume.owner(), 100);
         effects.push(if volume.name.is_some() {
@@ -99,14 +88,5 @@ mod tests {
         let all = json!({ "keepSeconds": 0, "reclaimsEarly": false, "namedVolumes": [volume] });
         let effects = effects(&volumes(all), &["S1".to_string()]);
         assert!(effects[0].contains("/shop/data is there. Its apps and jobs wait"));
-    }
-
-    #[test]
-    fn a_scheduler_of_the_former_release_is_not_said_to_keep_the_data() {
-        let volume = json!({ "appId": "/db", "agentId": "S1", "state": "used" });
-        let all = json!({ "keepSeconds": 60, "volumes": [volume] });
-        let effects = effects(&volumes(all), &["S1".to_string()]);
-        assert_eq!(effects.len(), 1);
-        assert!(effects[0].contains("/db on EMPTY volumes, and DELETES"));
     }
 }

@@ -75,14 +75,7 @@ impl Preview {
     /// The effects of a drain, without those on the tasks that run now.
     #[must_use]
     pub fn effects_beyond_tasks(&self) -> &[String] {
-        // A master before 0.4.0 does not count them.
-        let by_wording = || {
-            self.effects
-                .iter()
-                .position(|it| it.starts_with("No new tasks"))
-        };
-        let start = self.task_effects.or_else(by_wording);
-        start
+        self.task_effects
             .and_then(|start| self.effects.get(start..))
             .unwrap_or_default()
     }

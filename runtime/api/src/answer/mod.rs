@@ -32,8 +32,6 @@ pub struct Request<'a> {
     pub body: &'a str,
     /// Whether the client wants JSON, even for a path under `/ui`.
     pub accept_json: bool,
-    /// The header `User-Agent`, or an empty text.
-    pub user_agent: &'a str,
     pub now: Moment,
     pub caller: &'a Caller,
     pub policy: &'a dyn Policy,

@@ -209,16 +209,8 @@ fn reason(reply: &Reply) -> String {
 
 /// Like [`Reply::check`], but decides by the `reason` of a refusal.
 pub(super) fn check(reply: &Reply) -> Result<(), Refusal> {
-    let unsupported = || {
-        Refusal::Unsupported(String::from(
-            "Upgrade all masters, agents and schedulers first. Until then, only the commands \
-             `tepui volumes move` and `tepui volumes restore` work, for an app's own volumes.",
-        ))
-    };
     reply.check().map_err(|refusal| match refusal {
-        Refusal::UnknownRoute(..) => unsupported(),
         Refusal::Invalid(text) => match &*reason(reply) {
-            "unsupported" => unsupported(),
             "deploying" => Refusal::DeploymentInProgress(text),
             "conflict" => Refusal::Rejected(text),
             "ambiguous" => Refusal::NotFound(text, String::new()),

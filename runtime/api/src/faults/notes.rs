@@ -118,34 +118,6 @@ pub const NOTES: &[(&str, &str)] = &[
     ),
 ];
 
-/// The commands of 0.3.0 send this `User-Agent`. Later ones add their version.
-const USER_AGENT_OF_0_3: &str = "tepui";
-
-const NOTES_OF_0_3: [&str; 14] = [
-    UNAUTHENTICATED,
-    SINGLE_MASTER,
-    APP_HINT,
-    TASKS_FAILED,
-    UNCHECKED,
-    LIBPROCESS_REFUSED,
-    UNVERIFIED_VOLUMES,
-    RESERVE_HOST,
-    RESERVE_RACK,
-    RESERVE_UPGRADE,
-    RESERVE_UNCHECKED,
-    OFFERS_HOARDED,
-    CLAIM_WAITS,
-    CLAIM_IMPOSSIBLE,
-];
-
-/// Removes the notes that the client would misread: `tepui check` of 0.3.0 fails on each note that
-/// it does not know.
-pub fn keep_known(notes: &mut Vec<Fault>, user_agent: &str) {
-    if user_agent == USER_AGENT_OF_0_3 {
-        notes.retain(|note| NOTES_OF_0_3.contains(&note.id.as_str()));
-    }
-}
-
 /// The maximum number of schedulers listed in a note.
 const NAMED: usize = 3;
 

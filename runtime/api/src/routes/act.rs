@@ -91,7 +91,7 @@ impl ActRequest {
     pub fn of_form(context: &Context<'_>) -> Result<ActRequest, Refusal> {
         let body = Parameters::parse(context.request.body);
         let mut act = act::read(&context.parameters, context.cluster).map_err(Refusal::Invalid)?;
-        // Until all nodes are upgraded, the web UI offers the immediate drain instead.
+        // While no operation can start, the web UI offers the immediate drain instead.
         if let Act::StartDrain {
             agents,
             grace,
@@ -130,10 +130,8 @@ fn allowed(context: &Context<'_>, act: &Act) -> Result<(), Refusal> {
 fn complete(context: &Context<'_>, act: &Act, preview: &mut Preview) -> Result<(), Stop> {
     preview.add_room(context)?;
     if let Some(why) = operations::why_unsupported(context) {
-        let warning = format!(
-            "Warning: all tasks stop at once, so requests to them can fail. `tepui drain` avoids \
-             that. {why}"
-        );
+        let warning =
+            format!("Warning: all tasks stop at once, so requests to them can fail. {why}");
         preview.effects.insert(0, warning);
     }
     // If the change has a plan, that has these effects.

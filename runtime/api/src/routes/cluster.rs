@@ -30,7 +30,6 @@ pub enum Capacity {
 pub fn overview(context: &Context<'_>) -> Result<Overview, Stop> {
     let mut view = view::overview(context.cluster, context.request.now);
     faults::merge(&mut view.faults);
-    faults::notes::keep_known(&mut view.notes, context.request.user_agent);
     Ok(view)
 }
 

@@ -41,7 +41,6 @@ fn send(address: &str, body: &str, policy: &dyn Policy, is_up: bool) -> Response
             query,
             body,
             accept_json: false,
-            user_agent: "",
             now: sample::NOW,
             caller: &Caller::default(),
             policy,

@@ -115,18 +115,16 @@ report! {
         /// How long the volumes of a destroyed app are kept.
         pub keep_seconds: u64 => "keepSeconds",
         /// Whether the retained volumes of destroyed apps are deleted early when an app needs their
-        /// space. `None` for a scheduler of release 0.2.0, which always deletes them early.
+        /// space.
         pub reclaims_early: Option<bool> => "reclaimsEarly",
         /// Whether a volume that `POST /v2/volumes/attach` replaces stays until a user wipes it.
-        /// False for a scheduler before release 0.4.0, which also has no operations.
         pub keeps_replaced: bool => "keepsReplaced",
         /// Whether that holds only for named volumes, because the cluster has earlier defaults.
         #[serde(skip_serializing_if = "std::ops::Not::not")]
         pub expires_own: bool => "expiresOwn" if set,
         pub volumes: Vec<Volume> => "volumes",
         pub deleting: Vec<Deletion> => "deleting",
-        /// The copies of named volumes. They are listed apart, because a client of release 0.3.0
-        /// would take them for an app's.
+        /// The copies of named volumes.
         pub named_volumes: Vec<Volume> => "namedVolumes" if any,
         pub named_deleting: Vec<Deletion> => "namedDeleting" if any,
     }

@@ -1,6 +1,6 @@
 //! Commands that change agents: `drain`, `deactivate`, `reactivate` and `mark-gone`.
 
-use super::moves::drain::{Begun, DrainRequest};
+use super::moves::drain::DrainRequest;
 use super::{Consent, change};
 use crate::changes::Changes;
 use crate::contexts::To;
@@ -224,7 +224,7 @@ pub fn drain(session: &mut Session<'_, '_>, flags: &Drain) -> Result<(), Failure
         consent: flags.agents.consent,
     };
     match request.run(session)? {
-        Some(begun) if flags.wait => wait(session, agents, flags.timeout, begun),
+        Some(used) if flags.wait => wait(session, agents, flags.timeout, used),
         _ => Ok(()),
     }
 }
@@ -234,12 +234,12 @@ fn wait(
     session: &mut Session<'_, '_>,
     mut agents: Vec<AgentRow>,
     timeout: Option<Duration>,
-    begun: Begun,
+    used: Duration,
 ) -> Result<(), Failure> {
-    let left = timeout.map(|timeout| timeout.saturating_sub(begun.used));
+    let left = timeout.map(|timeout| timeout.saturating_sub(used));
     let mut changes = Changes::new(session, left);
     // A caught signal does not end a read of the event stream.
-    changes.polls = begun.catches_interrupts;
+    changes.polls = true;
     // The leader takes a moment to start the drain. Until then, the agent still shows as in use.
     let mut has_begun = vec![false; agents.len()];
     loop {

@@ -5,10 +5,10 @@ mod find;
 
 pub use find::{Machine, members};
 
-use super::Consent;
-use super::moves::{Confirmed, fallback, preview, seconds};
+use super::moves::{Confirmed, seconds};
 use super::operations::follow::new_id;
-use super::service::{advised, consents};
+use super::service::consents;
+use super::{Consent, send};
 use crate::failure::{Failure, code};
 use crate::list::span;
 use crate::session::Session;
@@ -80,24 +80,12 @@ pub fn remove(
         dry_run: flags.dry_run,
         json: question.json,
     };
-    let confirm = |session: &mut Session<'_, '_>, preview: &Preview| {
-        let is_confirmed = consents(session, preview, consent)?;
-        if is_confirmed && machine.member.is_some() {
-            reach_other_masters(session, &members);
-        }
-        Ok::<bool, Failure>(is_confirmed)
-    };
-    let Some(preview) = preview(session, &act)? else {
-        let plan = fallback::removal::plan(session, &act, &machine, &members)?;
-        if !confirm(session, &plan.preview)? {
-            return Ok(None);
-        }
-        let removed = fallback::removal::carry_out(session, &machine, &plan, flags.force);
-        removed.map_err(|why| advised(&why, "Repeat the command to continue"))?;
-        return Ok(Some(machine));
-    };
-    if !confirm(session, &preview)? {
+    let preview: Preview = send(session, &act, "", true)?;
+    if !consents(session, &preview, consent)? {
         return Ok(None);
+    }
+    if machine.member.is_some() {
+        reach_other_masters(session, &members);
     }
     let confirmed = Confirmed {
         act: &act,

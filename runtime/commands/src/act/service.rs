@@ -67,15 +67,6 @@ impl Service {
         Service::of(scheduler(session, name)?.framework_id)
     }
 
-    /// Returns all service schedulers. Fails if there are none, as after an election, because the
-    /// tasks of apps would then be mistaken for tasks of other frameworks.
-    pub fn all(session: &mut Session<'_, '_>) -> Result<Vec<Service>, Failure> {
-        let first = scheduler(session, None)?;
-        let others = first.others.into_iter().map(|(id, _)| id);
-        let ids = [first.framework_id].into_iter().chain(others);
-        ids.map(Service::of).collect()
-    }
-
     fn of(framework_id: String) -> Result<Service, Failure> {
         let runtime = Builder::new_current_thread().enable_all().build();
         Ok(Service {

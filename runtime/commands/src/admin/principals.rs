@@ -186,7 +186,6 @@ impl Flags {
             ) => format!("{}?name={}", api::PRINCIPALS, encoded(name)),
             None | Some(Verb::List(_) | Verb::Import { .. }) => api::PRINCIPALS.to_owned(),
         };
-        // Masters of release 0.2.0 ignore the name, and list all principals.
         let all: Vec<ListedPrincipal> = get(session, &path)?;
         let named = |name: &str| {
             let text = format!(

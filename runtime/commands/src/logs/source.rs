@@ -65,11 +65,6 @@ impl Source {
         }
     }
 
-    /// Continues at this offset instead of at the file's start.
-    pub fn starting_at(self, offset: u64) -> Source {
-        Source { offset, ..self }
-    }
-
     fn part(&self, session: &mut Session<'_, '_>, path: &str) -> Result<Text, Failure> {
         let part = session.view(path);
         part.map_err(|failure| explained(&failure, &self.task, &self.file))

@@ -5,16 +5,19 @@ use std::collections::VecDeque;
 use std::io::{self, Cursor, ErrorKind, Read};
 use std::path::PathBuf;
 use std::time::Duration;
+use tepui_api::act::operations::{NewOperation, PlanFacts};
 use tepui_api::model::Cluster;
 use tepui_api::rights::{AllowAll, Caller, DenyAll, Policy};
 use tepui_api::routes::Method;
+use tepui_api::routes::act::ActDone;
 use tepui_api::time::Moment;
-use tepui_api::view::{Cause, OperationResult, Remedy, Stops, Why, WhyQuestion};
+use tepui_api::view::{Cause, OperationResult, OperationRow, Remedy, Stops, Why, WhyQuestion};
 use tepui_api::{Answer, Entry, FileError, Given, Need, Part, Text, answer};
 use tepui_api::{sample, schedulers};
 use tepui_commands::{
     Command, EXIT_CODES, Environment, MastersFlags, Reply, Request, Screen, Unreachable, World, run,
 };
+use tepui_core::message::hosts::HostOrder;
 
 /// The part of the real program's command line that this package defines.
 #[derive(Debug, Parser)]
@@ -145,6 +148,29 @@ impl Fake {
         text
     }
 
+    /// Adds a drain that is in its last phase at once.
+    fn start_drain(&mut self, new: NewOperation) -> ActDone {
+        let HostOrder::Drain(order) = new.order else {
+            panic!("the sample cluster runs only drains: {new:?}");
+        };
+        let agents = serde_json::json!(order.agents);
+        let grace = order.config.max_grace_period;
+        self.acts.push(format!("drain {agents}, grace: {grace:?}"));
+        let id = new.id.expect("commands choose the ID").to_string();
+        self.cluster.operations.push(OperationRow {
+            id: id.clone(),
+            kind: String::from("drain"),
+            state: OperationRow::RUNNING.to_owned(),
+            phase: String::from("draining"),
+            ..OperationRow::default()
+        });
+        ActDone {
+            done: String::from("Started."),
+            operation: Some(id),
+            success: None,
+        }
+    }
+
     fn done(&mut self, need: Need) -> Result<Given, Reply> {
         Ok(match need {
             Need::Act(act) => {
@@ -174,9 +200,12 @@ impl Fake {
             }
             Need::Sandboxes(sought) => Given::Recalled(sample::recall(&mut self.cluster, &sought)),
             Need::Why(question) => Given::Why(Ok(why(&question))),
-            // The sample cluster runs no operations, so the commands take the steps themselves.
-            Need::Plan(_) => Given::Planned(Err(tepui_api::Refusal::Unsupported(String::new()))),
-            Need::Start(new) => panic!("{new:?}"),
+            Need::Plan(question) => {
+                let export = || Err(String::from("The sample cluster has no export."));
+                let plan = question.answer(&PlanFacts::default(), &export);
+                Given::Planned(plan.map(Box::new))
+            }
+            Need::Start(new) => Given::Started(Ok(self.start_drain(*new))),
             Need::Room(question) => panic!("{question:?}"),
             Need::Outputs(_) | Need::Terminal(_) | Need::Requests(_) => {
                 panic!("no command needs {need:?}")
@@ -339,7 +368,6 @@ impl World for Fake {
                 query,
                 body: request.body.unwrap_or_default(),
                 accept_json: true,
-                user_agent: "",
                 now: self.now,
                 caller: &Caller::default(),
                 policy: self.policy,

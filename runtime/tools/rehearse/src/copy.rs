@@ -1,7 +1,7 @@
 //! Reads the snapshot of a cluster from its leader, or from a file.
 
 use crate::described::{self, items};
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::Path;
 use tepui_api::encoded;
@@ -35,34 +35,28 @@ fn page(get: Get<'_>, path: &str) -> Result<Value, Failure> {
         .map_err(|error| unreadable(format!("the leader's {path} is not JSON: {error}")))
 }
 
-/// Fetches the id of a scheduler's framework and all of the scheduler's definitions. Returns JSON
-/// null if `selector` is empty and there is no such scheduler.
-fn list(get: Get<'_>, things: &str, selector: &str) -> Result<Value, Failure> {
+/// Fetches all apps of a scheduler, with their definitions. Returns none if `selector` is empty and
+/// there is no such scheduler.
+fn apps(get: Get<'_>, selector: &str) -> Result<Vec<Value>, Failure> {
     let mut all = Vec::new();
     for _ in 0..PAGES_MAX {
         let framework = encoded(selector);
         let offset = all.len();
         let query = format!("definitions=true&limit={PAGE}&offset={offset}&framework={framework}");
-        let rows = match page(get, &format!("/tepui/v1/{things}?{query}")) {
+        let rows = match page(get, &format!("/tepui/v1/apps?{query}")) {
             Err(none) if none.code == code::MISSING && selector.is_empty() => {
-                return Ok(Value::Null);
+                return Ok(Vec::new());
             }
             rows => rows?,
         };
-        let listed = items(&rows["items"]);
-        // Earlier releases ignore the parameter, and return no definitions.
-        if listed.iter().any(|one| !one["definition"].is_object()) {
-            let text = format!("the leader does not list definitions of {things}: upgrade it");
-            return Err(unreadable(text));
-        }
-        all.extend_from_slice(listed);
+        all.extend_from_slice(items(&rows["items"]));
         if rows["next"].is_null() {
-            return Ok(json!({ "framework_id": rows["scheduler"]["framework_id"], "items": all }));
+            return Ok(all);
         }
     }
     let most = PAGE * PAGES_MAX;
     Err(Failure::usage(format!(
-        "a snapshot holds at most {most} {things}"
+        "a snapshot holds at most {most} apps"
     )))
 }
 
@@ -74,35 +68,10 @@ pub struct Selectors<'a> {
     pub jobs: &'a str,
 }
 
-/// Fetches an export of a running cluster from its leader. If the leader does not provide one,
-/// builds the export from a description of the cluster instead.
-pub fn take(get: Get<'_>, selectors: Selectors<'_>) -> Result<Export, Failure> {
-    match page(get, tepui_export::PATH) {
-        Ok(document) => {
-            file::read(&document).map_err(|why| unreadable(format!("the leader's export {why}")))
-        }
-        // A 0.2.0 leader lacks this route, and denies access to it for all but administrators.
-        Err(failure) if matches!(failure.code, code::MISSING | code::REFUSED) => {
-            described::export(&describe(get, selectors)?).map_err(unreadable)
-        }
-        Err(failure) => Err(failure),
-    }
-}
-
-fn describe(get: Get<'_>, selectors: Selectors<'_>) -> Result<Value, Failure> {
-    let mut copy = json!({
-        "frameworks": page(get, "/state")?["frameworks"],
-        "slaves": page(get, "/slaves")?["slaves"],
-        "roles": page(get, "/roles")?["roles"],
-        "apps": list(get, "apps", selectors.apps)?,
-    });
-    match list(get, "jobs", selectors.jobs) {
-        Ok(jobs) => copy["jobs"] = jobs,
-        // A user who deploys apps may lack the permission to view jobs.
-        Err(failure) if failure.code == code::REFUSED => copy["jobs_hidden"] = true.into(),
-        Err(failure) => return Err(failure),
-    }
-    Ok(copy)
+/// Fetches an export of a running cluster from its leader.
+pub fn take(get: Get<'_>) -> Result<Export, Failure> {
+    let document = page(get, tepui_export::PATH)?;
+    file::read(&document).map_err(|why| unreadable(format!("the leader's export {why}")))
 }
 
 /// Takes an app's program, without its encrypted data: only the masters can compare that with a
@@ -122,7 +91,7 @@ pub fn take_program(app: &mut tepui_services::App) -> Program {
 /// definitions in the user's file replace an app's instances.
 pub fn programs(get: Get<'_>, selector: &str) -> Result<Programs, Failure> {
     let mut programs = Programs::new();
-    for item in items(&list(get, "apps", selector)?["items"]) {
+    for item in apps(get, selector)? {
         let definition = item["progress"].get("spec").unwrap_or(&item["definition"]);
         for mut app in tepui_formats::apps(definition).unwrap_or_default() {
             programs.insert(app.id.to_string(), take_program(&mut app));

@@ -79,7 +79,7 @@ fn read_cluster(
     }
     let has_apps = file.is_some_and(|file| !tepui_formats::is_job(file));
     let mut read_live = |get: Get<'_>| {
-        let export = copy::take(get, selectors)?;
+        let export = copy::take(get)?;
         let programs = has_apps.then(|| copy::programs(get, selectors.apps));
         Ok((export, programs.transpose()?))
     };

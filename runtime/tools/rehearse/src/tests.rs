@@ -14,7 +14,6 @@ use serde_json::{Value, json};
 use std::ffi::OsString;
 use std::process::ExitCode;
 use tempfile::TempDir;
-use tepui_process::cli::Failure;
 use tepui_services::export::Program;
 
 /// Saved from a real cluster, and never changed: later releases must read it. There are four agents
@@ -241,36 +240,6 @@ fn bad_input_is_refused() {
     later.expect("--restart /api", 2, &["version 3"]);
     let other = Directory::with(|copy| *copy = json!([]));
     other.expect("--restart /api", 2, &["not a cluster snapshot"]);
-}
-
-#[test]
-fn a_leader_without_an_export_is_read_by_its_pages_and_without_secrets() {
-    let mut state: Value = serde_json::from_str(VERSION_1).unwrap();
-    state["flags"] = json!({ "zk": "hunter2" });
-    let task = &mut items_at(&mut state, "/frameworks")[0]["tasks"];
-    *task = json!([{ "id": "a", "labels": [{ "key": "token", "value": "hunter2" }] }]);
-    let job = json!({ "name": "j", "command": "hunter2", "arguments": ["hunter2"] });
-    let listed = |things: &str, definition: &Value| {
-        let scheduler = json!({ "framework_id": state[things]["framework_id"] });
-        json!({ "scheduler": scheduler, "items": [{ "definition": definition }] })
-    };
-    let get = &mut |path: &str| {
-        let page = match path.split('?').next().unwrap() {
-            "/tepui/v1/apps" => listed("apps", &shop(1.0)),
-            "/tepui/v1/jobs" => listed("jobs", &job),
-            "/state" | "/slaves" | "/roles" => state.clone(),
-            _ => {
-                let message = String::new();
-                let code = tepui_commands::code::MISSING;
-                return Err(Failure { message, code });
-            }
-        };
-        Ok(page.to_string().into_bytes())
-    };
-    let export = copy::take(get, copy::Selectors::default()).unwrap();
-    let file = tepui_export::file::write(&export).to_string();
-    assert!(export_contains(&file, "/shop") && !export_contains(&file, "hunter2"));
-    assert_eq!(export.frameworks[0].tasks.len(), 6);
 }
 
 #[test]

@@ -75,7 +75,7 @@ fn draining_takes_two_steps() {
 }
 
 #[test]
-fn the_drain_button_starts_an_operation_unless_a_node_runs_the_previous_release() {
+fn the_drain_button_starts_an_operation_if_one_can_be_stored() {
     let cluster = sample::cluster(Size::Small);
     let link = "/ui/act?do=start-drain&agent=d3f1-S1";
     let Answer::Needs(Need::Plan(question)) = TestRequest::get(link).send(&cluster, None) else {
@@ -83,7 +83,7 @@ fn the_drain_button_starts_an_operation_unless_a_node_runs_the_previous_release(
     };
     let plan = question.answer(&PlanFacts::default(), &|| Ok(Export::default()));
     let planned = Given::Planned(plan.map(Box::new));
-    let unsupported = Given::Planned(Err(Refusal::Unsupported("Upgrade it first.".into())));
+    let unsupported = Given::Planned(Err(Refusal::Unsupported("No record is free.".into())));
     let form = |given| match TestRequest::get(link).send(&cluster, Some(given)) {
         Answer::Done(response) => response,
         other => panic!("{other:?}"),

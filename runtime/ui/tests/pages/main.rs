@@ -73,7 +73,6 @@ impl<'a> TestRequest<'a> {
             query,
             body: self.body,
             accept_json: false,
-            user_agent: "",
             now: sample::NOW,
             caller: &Caller::default(),
             policy: self.policy,

@@ -1,8 +1,7 @@
 //! The changes that start an operation about hosts: their previews, and their orders.
 //!
 //! A handler asks the server for a [`Plan`], because planning reads an export and can take
-//! seconds. The decisions are in [`tepui_packing::procedures`]. Against release 0.3.0, commands
-//! call the same functions themselves.
+//! seconds. The decisions are in [`tepui_packing::procedures`].
 
 pub mod drain;
 pub mod rebalance;
@@ -247,7 +246,7 @@ pub(crate) fn start(action: &PlannedAction, preview: &Preview) -> Result<ActDone
     }
 }
 
-/// Why the server has just refused to plan an operation, if a node runs an earlier release.
+/// Why the server has just refused to plan an operation, if it has no record to store one in.
 pub(crate) fn why_unsupported<'a>(context: &Context<'a>) -> Option<&'a str> {
     match context.request.given {
         Some(Given::Planned(Err(Refusal::Unsupported(why)))) => Some(why),

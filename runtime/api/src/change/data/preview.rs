@@ -107,22 +107,10 @@ pub struct Warning {
 }
 
 impl Warning {
-    /// The agent of the new volume has another instance of the app, on this volume.
-    #[must_use]
-    pub fn shares_host(volume_id: &str) -> Warning {
-        Warning::about("shares-host", volume_id)
-    }
-
     /// The replacement of this volume may get no task.
     #[must_use]
     pub fn may_stay_idle(volume_id: &str) -> Warning {
         Warning::about("may-stay-idle", volume_id)
-    }
-
-    /// This spare volume of the app uses disk space.
-    #[must_use]
-    pub fn other_spare(volume_id: &str) -> Warning {
-        Warning::about("other-spare", volume_id)
     }
 
     /// The app's current volume may have started empty, and `backup` is of an earlier one.
@@ -131,15 +119,6 @@ impl Warning {
         Warning {
             backup: Some(backup.clone()),
             ..Warning::about("earlier-data", "")
-        }
-    }
-
-    /// The app has lost this many volumes.
-    #[must_use]
-    pub fn several_lost(count: usize) -> Warning {
-        Warning {
-            count,
-            ..Warning::about("several-lost", "")
         }
     }
 

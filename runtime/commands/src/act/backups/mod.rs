@@ -4,7 +4,7 @@ mod show;
 pub mod storage;
 
 use super::Consent;
-use super::operations::follow::{Agents, Follower, new_id};
+use super::operations::follow::{Follower, new_id};
 use super::service::{Service, absolute, after, consents, done, failed, until};
 use super::volumes::backups::Backups;
 use crate::contexts::To;
@@ -108,7 +108,7 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
     if let Some(Verb::Test { name }) = &flags.verb {
         return test(session, service, name);
     }
-    let place: BackupPlace = super::routing::read(session, service, PATH)?;
+    let place: BackupPlace = service.get(session, PATH)?;
     match &flags.verb {
         None => show::write(session, service, &place, flags.json),
         Some(Verb::Enable(flags)) => enable(session, service, &place, flags),
@@ -278,7 +278,7 @@ fn test(session: &mut Session<'_, '_>, service: &mut Service, name: &str) -> Res
         "appId"
     };
     let body = json!({ "id": id.as_str(), "kind": Kind::TestRestore.name(), key: name });
-    let mut follower = Follower::owning(session, &id, Some(&service.framework_id), Agents::Leave);
+    let mut follower = Follower::owning(session, &id, Some(&service.framework_id));
     service.call(session, "POST", "/v2/operations", &body)?;
     let text = follower.finish(session)?;
     done(session, Consent::default(), &text)

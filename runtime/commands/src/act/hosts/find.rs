@@ -94,19 +94,12 @@ pub fn machine(
     members: &[Member],
     wanted: &str,
 ) -> Result<Machine, Failure> {
-    let listed: Vec<serde_json::Value> = session.call(api::HOSTS, None::<&()>)?;
-    if listed.is_empty() {
+    let hosts: Vec<ListedHost> = session.call(api::HOSTS, None::<&()>)?;
+    if hosts.is_empty() {
         let text = "only a secure cluster has a list of hosts. Use `tepui drain`, `tepui \
                     mark-gone` and `tepui masters remove`";
         return Err(Failure::new(code::FAILED, text));
     }
-    // Earlier releases do not tell which agents belong to a host, and have no such field.
-    if listed[0].get("name").is_none() {
-        let text = "the leader runs an earlier release: upgrade all masters first";
-        return Err(Failure::new(code::FAILED, text));
-    }
-    let hosts: Vec<ListedHost> = serde_json::from_value(listed.into())
-        .map_err(|error| Failure::new(code::FAILED, format!("invalid list of hosts: {error}")))?;
     let mut by_host = agents_by_host(session)?;
     let mut found = Vec::new();
     for host in &hosts {

@@ -1,9 +1,9 @@
 //! `tepui drain`, until the master's drain has begun.
 
-use super::{Confirmed, fallback, preview, seconds};
+use super::{Confirmed, seconds};
 use crate::act::operations::follow::new_id;
 use crate::act::service::{consents, done};
-use crate::act::{Consent, approve};
+use crate::act::{Consent, approve, send};
 use crate::failure::Failure;
 use crate::session::Session;
 use std::time::Duration;
@@ -24,22 +24,9 @@ pub struct DrainRequest {
     pub consent: Consent,
 }
 
-/// A drain in which the master stops the remaining tasks.
-#[derive(Clone, Copy, Debug)]
-pub struct Begun {
-    /// The part of the timeout that is used up.
-    pub used: Duration,
-    /// Whether Ctrl-C no longer ends the process by itself.
-    pub catches_interrupts: bool,
-}
-
 impl DrainRequest {
     /// Prints the preview in a dry run, or else asks. Returns whether to drain.
-    pub(super) fn confirm(
-        &self,
-        session: &mut Session<'_, '_>,
-        preview: &Preview,
-    ) -> Result<bool, Failure> {
+    fn confirm(&self, session: &mut Session<'_, '_>, preview: &Preview) -> Result<bool, Failure> {
         if self.start_first {
             return consents(session, preview, self.consent);
         }
@@ -62,8 +49,9 @@ impl DrainRequest {
         }
     }
 
-    /// Returns `None` after a dry run.
-    pub fn run(&self, session: &mut Session<'_, '_>) -> Result<Option<Begun>, Failure> {
+    /// Returns once the master stops the remaining tasks, with the part of the timeout that is used
+    /// up. Returns `None` after a dry run.
+    pub fn run(&self, session: &mut Session<'_, '_>) -> Result<Option<Duration>, Failure> {
         let id = new_id(Kind::Drain);
         let act = Act::StartDrain {
             agents: self.agents.clone(),
@@ -73,9 +61,7 @@ impl DrainRequest {
             timeout: self.timeout.map(seconds),
             id: Some(id.to_string()),
         };
-        let Some(preview) = preview(session, &act)? else {
-            return fallback::drain::run(session, self);
-        };
+        let preview: Preview = send(session, &act, "", true)?;
         if !self.confirm(session, &preview)? {
             return Ok(None);
         }
@@ -103,9 +89,6 @@ impl DrainRequest {
         if !self.start_first {
             used = Duration::from_millis(session.now().since(start));
         }
-        Ok(Some(Begun {
-            used,
-            catches_interrupts: true,
-        }))
+        Ok(Some(used))
     }
 }

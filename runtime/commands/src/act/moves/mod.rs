@@ -2,27 +2,16 @@
 //! removal of a host.
 
 pub mod drain;
-pub mod fallback;
 pub mod rebalance;
 
-use super::operations::follow::{Agents, Follower};
+use super::operations::follow::Follower;
 use super::service::after;
 use super::{Done, send};
 use crate::failure::Failure;
 use crate::session::Session;
 use std::time::Duration;
-use tepui_api::act::{Act, Preview};
-use tepui_api::error::ErrorCode;
+use tepui_api::act::Act;
 use tepui_core::procedure::ProcedureId;
-
-/// Returns the preview of a change that starts an operation, or `None` if a node runs a release
-/// without operations.
-pub fn preview(session: &mut Session<'_, '_>, act: &Act) -> Result<Option<Preview>, Failure> {
-    match send(session, act, "", true) {
-        Err(failure) if failure.cause == Some(ErrorCode::Unsupported) => Ok(None),
-        preview => preview.map(Some),
-    }
-}
 
 /// Converts a flag for the API. It rounds up, since a fraction of a second would become zero.
 pub fn seconds(time: Duration) -> u64 {
@@ -48,8 +37,7 @@ impl Confirmed<'_> {
         &self,
         session: &mut Session<'_, '_>,
     ) -> Result<(Done, Option<Follower>), Failure> {
-        // After Ctrl-C, the user often repeats the command, so no task should return meanwhile.
-        let mut follower = Follower::owning(session, self.id, None, Agents::Leave);
+        let mut follower = Follower::owning(session, self.id, None);
         let done: Done = send(session, self.act, self.expect, false)?;
         let Some(id) = &done.operation else {
             return Ok((done, None));

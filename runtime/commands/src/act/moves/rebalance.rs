@@ -1,16 +1,16 @@
 //! `tepui rebalance`: has the cluster carry out the planner's moves.
 
-use super::{Confirmed, fallback, preview, seconds};
-use crate::act::Consent;
+use super::{Confirmed, seconds};
 use crate::act::operations::follow::new_id;
 use crate::act::service::{consents, done};
+use crate::act::{Consent, send};
 use crate::contexts::To;
 use crate::failure::Failure;
 use crate::list::span;
 use crate::session::Session;
 use clap::Args;
 use std::time::Duration;
-use tepui_api::act::Act;
+use tepui_api::act::{Act, Preview};
 use tepui_core::procedure::Kind;
 
 /// The timeout for the preview and the start. The leader's search for moves can take a minute in a
@@ -48,10 +48,7 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
         id: Some(id.to_string()),
     };
     let usual = std::mem::replace(&mut session.timeout, SEARCH_TIMEOUT);
-    let Some(preview) = preview(session, &act)? else {
-        session.timeout = usual;
-        return fallback::rebalance::run(session, &act, consent);
-    };
+    let preview: Preview = send(session, &act, "", true)?;
     if preview.ends == 0 {
         return done(session, consent, &preview.title);
     }

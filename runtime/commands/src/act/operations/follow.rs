@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! let id = new_id(Kind::Drain);
-//! let mut follower = Follower::owning(session, &id, None, Agents::Reactivate);
+//! let mut follower = Follower::owning(session, &id, None);
 //! // Start the operation with this id. Then:
 //! let text = follower.finish(session)?;
 //! ```
@@ -51,22 +51,14 @@ pub fn new_id(kind: Kind) -> ProcedureId {
     ProcedureId::of(kind, random as u32)
 }
 
-/// What a cancellation does with the agents that the operation has deactivated.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Agents {
-    Reactivate,
-    /// Also the value for an operation that deactivates none.
-    Leave,
-}
-
 /// Watches one operation.
 #[derive(Debug)]
 pub struct Follower {
     id: String,
     /// The scheduler's framework. Empty for an operation about hosts.
     framework_id: String,
-    /// How Ctrl-C cancels the operation. `None` if Ctrl-C only ends the command.
-    on_interrupt: Option<Agents>,
+    /// Whether Ctrl-C cancels the operation. Otherwise it only ends the command.
+    is_owner: bool,
     is_cancelled: bool,
     began: Moment,
     /// The time from the operation's start to its deadline, once it is known.
@@ -89,11 +81,10 @@ impl Follower {
         session: &mut Session<'_, '_>,
         id: &ProcedureId,
         framework_id: Option<&str>,
-        agents: Agents,
     ) -> Follower {
         session.around.world.catch_interrupts();
         Follower {
-            on_interrupt: Some(agents),
+            is_owner: true,
             ..Follower::new(session, id.as_str(), framework_id)
         }
     }
@@ -114,7 +105,7 @@ impl Follower {
         Follower {
             id: id.to_owned(),
             framework_id: framework_id.unwrap_or_default().to_owned(),
-            on_interrupt: None,
+            is_owner: false,
             is_cancelled: false,
             began: session.now(),
             timeout: None,
@@ -243,7 +234,7 @@ impl Follower {
             // The operation has ended first, which is the more likely cause.
             return advised(&earlier, &why.message);
         }
-        if self.cancel(session, Agents::Leave).is_err() {
+        if self.cancel(session).is_err() {
             return self.left(why);
         }
         match self.wait(session, &|_| false) {
@@ -260,13 +251,13 @@ impl Follower {
     }
 
     fn is_interrupted(&self, session: &mut Session<'_, '_>) -> bool {
-        self.on_interrupt.is_some() && session.around.world.interrupts() > 0
+        self.is_owner && session.around.world.interrupts() > 0
     }
 
     /// Reads the operation once, prints what is new, and handles signals. Returns `None` during an
     /// outage.
     fn look(&mut self, session: &mut Session<'_, '_>) -> Result<Option<OperationRow>, Failure> {
-        if self.on_interrupt.is_some() && session.around.world.interrupts() > 1 {
+        if self.is_owner && session.around.world.interrupts() > 1 {
             return Err(self.left(&interrupted(session)));
         }
         let row = match self.read(session) {
@@ -283,15 +274,12 @@ impl Follower {
         if !row.is_running() {
             return Ok(Some(row));
         }
-        if let Some(agents) = self.on_interrupt
-            && !self.is_cancelled
-            && self.is_interrupted(session)
-        {
+        if !self.is_cancelled && self.is_interrupted(session) {
             if !row.can_cancel {
                 let late = advised(&interrupted(session), "It is too late to cancel");
                 return Err(self.left(&late));
             }
-            if let Err(failure) = self.cancel(session, agents) {
+            if let Err(failure) = self.cancel(session) {
                 return self.excuse(session, &failure).map(|()| None);
             }
         }
@@ -313,23 +301,17 @@ impl Follower {
         row
     }
 
-    fn cancel(&mut self, session: &mut Session<'_, '_>, agents: Agents) -> Result<(), Failure> {
+    fn cancel(&mut self, session: &mut Session<'_, '_>) -> Result<(), Failure> {
         let request = CancelRequest {
             framework: self.framework_id.clone(),
-            keep_deactivated: agents == Agents::Leave,
+            // After Ctrl-C, the user often repeats the command, so no task should return meanwhile.
+            keep_deactivated: true,
             ..CancelRequest::default()
         };
         let path = format!("operations/{}/cancel", encoded(&self.id));
-        match session.post::<IgnoredAny>(&path, &json!(request).to_string()) {
-            // Reactivating needs a permission of its own.
-            Err(failure) if failure.code == code::REFUSED && agents == Agents::Reactivate => {
-                self.cancel(session, Agents::Leave)
-            }
-            answer => {
-                self.is_cancelled = answer.is_ok();
-                answer.map(drop)
-            }
-        }
+        let answer = session.post::<IgnoredAny>(&path, &json!(request).to_string());
+        self.is_cancelled = answer.is_ok();
+        answer.map(drop)
     }
 
     /// Shows a failed request as the reason for the wait, unless it is time to give up.
@@ -346,7 +328,7 @@ impl Follower {
         let is_overdue = self
             .timeout
             .is_some_and(|time| now.since(self.began) > time);
-        if self.on_interrupt.is_some() && is_overdue && outage >= QUIET {
+        if self.is_owner && is_overdue && outage >= QUIET {
             return Err(self.expired(&failure.message));
         }
         self.check_end(session, &failure.message)?;

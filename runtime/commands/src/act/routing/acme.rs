@@ -1,6 +1,6 @@
 //! `tepui acme`: the CA from which published domains get their certificates.
 
-use super::{consents_to_addition, preview, read, write_json};
+use super::{consents_to_addition, preview, write_json};
 use crate::act::Consent;
 use crate::act::service::{Service, consents, done};
 use crate::contexts::To;
@@ -71,7 +71,7 @@ struct Enable {
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
     let mut service = Service::named(session, None)?;
-    let account: Account = read(session, &mut service, PATH)?;
+    let account: Account = service.get(session, PATH)?;
     match &flags.verb {
         None if flags.json => write_json(session, &account),
         None => session.say(format_args!("{}", plain(&account.describe()))),

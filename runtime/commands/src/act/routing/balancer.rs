@@ -1,6 +1,6 @@
 //! `tepui balancer`: the hosts whose agents run a load balancer.
 
-use super::{HostWait, alerts, consents_to_addition, failed_with, preview, read, refuse_older};
+use super::{HostWait, alerts, consents_to_addition, failed_with, preview};
 use super::{write_json, write_problems, write_table};
 use crate::act::Consent;
 use crate::act::agents::{host_names, named_as_target, names_of_hosts};
@@ -131,7 +131,7 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
         return flags
             .shown
             .list(session, flags.json, &["name"], &mut |session, as_json| {
-                let mut all: Balancers = read(session, &mut service, PATH)?;
+                let mut all: Balancers = service.get(session, PATH)?;
                 if flags.only != Only::default() {
                     let names = names_of_hosts(session);
                     flags
@@ -149,7 +149,7 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
     };
     refuse_before_subcommand(&flags.shown)?;
     refuse_before_subcommand(&flags.only)?;
-    let all: Balancers = read(session, &mut service, PATH)?;
+    let all: Balancers = service.get(session, PATH)?;
     match verb {
         Verb::Add(flags) => add(session, &mut service, &all, flags),
         Verb::Remove { host, consent } => remove(session, &mut service, &all, host, *consent),
@@ -252,7 +252,6 @@ fn add(
     flags: &Add,
 ) -> Result<(), Failure> {
     let agent = named_as_target(session, &flags.host)?;
-    refuse_older(std::slice::from_ref(&agent), "a load balancer")?;
     let host = MarkedHost {
         ip: flags.ip.map(|ip| ip.to_string()),
         http_port: flags.http_port,

@@ -7,23 +7,17 @@ pub mod domains;
 pub mod network;
 
 use super::Consent;
-use super::service::{Service, consents, failed};
-use crate::failure::{Failure, code};
+use super::service::{consents, failed};
+use crate::failure::Failure;
 use crate::list::span;
 use crate::session::Session;
 use crate::table::{Cell, Head, Table};
 use crate::text::{json_line, plain};
 use clap::Args;
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 use std::time::Duration;
 use tepui_api::act::Preview;
 use tepui_api::schedulers::{AppsWithAlerts, RoutingAlert};
-use tepui_api::view::AgentRow;
-use tepui_security::api::some_of;
-
-/// The first release whose agents run the cluster network and load balancers.
-const FIRST_RELEASE: [u32; 2] = [0, 3];
 
 /// Flags that limit the wait for hosts.
 #[derive(Clone, Copy, Debug, Args)]
@@ -35,20 +29,6 @@ struct HostWait {
     /// Stop waiting after this time and exit with code 124. The change stays in effect.
     #[arg(long, value_name = "TIME", value_parser = span, default_value = "1m")]
     timeout: Duration,
-}
-
-/// Reads one of the scheduler's routes that earlier releases do not have.
-pub(crate) fn read<T: DeserializeOwned>(
-    session: &mut Session<'_, '_>,
-    service: &mut Service,
-    path: &str,
-) -> Result<T, Failure> {
-    match service.get(session, path) {
-        Err(failure) if failure.code == code::MISSING => Err(failed(format!(
-            "the app scheduler has no route {path}: upgrade all masters and schedulers first"
-        ))),
-        result => result,
-    }
 }
 
 /// The scheduler's current alerts, as far as the caller may see them.
@@ -77,30 +57,6 @@ fn preview(title: String, effects: &[&str]) -> Preview {
         effects: effects.iter().map(ToString::to_string).collect(),
         ..Preview::default()
     }
-}
-
-fn is_too_old(version: &str) -> bool {
-    let numbers = version.split('.').map(|number| number.parse().unwrap_or(0));
-    numbers.lt(FIRST_RELEASE)
-}
-
-/// Fails if one of these agents runs a release that would ignore `feature`.
-fn refuse_older(agents: &[AgentRow], feature: &str) -> Result<(), Failure> {
-    let mut older = Vec::new();
-    for agent in agents {
-        if let Some(release) = &agent.release
-            && is_too_old(&release.version)
-        {
-            older.push(format!("{} ({})", agent.hostname, release.version));
-        }
-    }
-    if older.is_empty() {
-        return Ok(());
-    }
-    Err(failed(format!(
-        "nothing was changed: {feature} needs release 0.3.0 or later. Upgrade the agent on {}",
-        some_of(&older)
-    )))
 }
 
 fn write_json(session: &mut Session<'_, '_>, value: &impl Serialize) -> Result<(), Failure> {
@@ -135,10 +91,4 @@ fn failed_with(summary: &str, problems: &[String]) -> Failure {
         failure.message += &format!("\n  {}", plain(problem));
     }
     failure
-}
-
-#[test]
-fn releases_are_compared_by_number() {
-    let versions = ["0.1.0", "0.2.9", "0.3.0", "0.10.0", "1.0.0"];
-    assert_eq!(versions.map(is_too_old), [true, true, false, false, false]);
 }

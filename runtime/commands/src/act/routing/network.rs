@@ -1,6 +1,6 @@
 //! `tepui network`: the network that connects containers on all hosts.
 
-use super::{HostWait, consents_to_addition, failed_with, preview, read, refuse_older};
+use super::{HostWait, consents_to_addition, failed_with, preview};
 use super::{write_json, write_problems, write_table};
 use crate::act::Consent;
 use crate::act::agents::{host_names, names_of_hosts};
@@ -31,9 +31,6 @@ const SETTLE: u64 = 3 * SECOND;
 
 /// The same for several hosts, which also have to probe each other.
 const SETTLE_WITH_PEERS: u64 = 6 * SECOND;
-
-/// How long to wait for a new leader to learn the releases of its agents.
-const RELEASES_TIMEOUT: Duration = Duration::from_secs(5);
 
 const UNENCRYPTED: &str = "VXLAN neither encrypts nor authenticates packets. Allow its UDP port \
                            only between the cluster's hosts, on a network that you trust.";
@@ -119,7 +116,7 @@ fn missing_hosts(network: &Network, agents: &[AgentRow]) -> Vec<String> {
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
     let mut service = Service::named(session, None)?;
-    let network: Network = read(session, &mut service, PATH)?;
+    let network: Network = service.get(session, PATH)?;
     match &flags.verb {
         None if flags.json => write_json(session, &network),
         None => show(session, &network),
@@ -262,13 +259,6 @@ fn enable(
     flags: &Enable,
 ) -> Result<(), Failure> {
     flags.check_subnet(current)?;
-    let end = after(session, RELEASES_TIMEOUT);
-    let mut agents = connected_agents(session)?;
-    while agents.iter().any(|agent| agent.release.is_none()) && session.now() < end {
-        session.around.world.sleep(Duration::from_millis(250));
-        agents = connected_agents(session)?;
-    }
-    refuse_older(&agents, "the cluster network")?;
     let settings = flags.settings(current);
     let verb = if current.enabled { "Change" } else { "Enable" };
     let mut preview = preview(format!("{verb} the cluster network?"), &[]);

@@ -12,7 +12,6 @@ mod unserved;
 mod wait;
 
 use super::{Consent, agree, description, rehearsal, would};
-use crate::earlier_release;
 use crate::failure::{Failure, code};
 use crate::session::Session;
 use crate::text::command;
@@ -415,35 +414,16 @@ fn send<T: DeserializeOwned>(
     options: ChangeOptions,
 ) -> Result<T, Failure> {
     let answer = session.post("change", &request(change, of, options)?);
-    answer.map_err(|failure| rejected(change, failure))
+    answer.map_err(rejected)
 }
 
-/// The command's failure after the request for `change` has failed.
-fn rejected(change: &Change, failure: Failure) -> Failure {
-    if let Some(message) = earlier_release::explain_mounts(&json!(change), &failure.message) {
-        return Failure::new(code::FAILED, message);
-    }
+/// The command's failure after the request for a change has failed.
+fn rejected(failure: Failure) -> Failure {
     match failure.code {
         // This is not a usage error: the scheduler rejected the change.
         code::USAGE => Failure::new(code::FAILED, failure.message),
         _ => failure,
     }
-}
-
-/// Removes a "Fits" verdict from the preview, because the capacity check did not account for the
-/// earlier definitions in the same file.
-fn without_verdict(mut planned: Planned) -> Planned {
-    let preview = &mut planned.preview;
-    if preview.fits == Some(true) {
-        preview.fits = None;
-        let why = "Cannot tell whether it fits together with the definitions before it: \
-                   the master has checked it alone.";
-        // Remove the master's verdict, which would contradict the message added here. It has no
-        // separate field, but every release starts its sentence with "Fits".
-        preview.effects.retain(|effect| !effect.starts_with("Fits"));
-        preview.effects.insert(0, why.into());
-    }
-    planned
 }
 
 /// Applies a change after the user confirms it. Returns `None` after a dry run.
@@ -461,19 +441,11 @@ fn make(
     }: &Common,
     force: bool,
 ) -> Result<Option<Done>, Failure> {
-    let mut planned: Planned = if earlier.is_empty() {
-        send(session, change, of, dry_run(force))?
-    } else {
-        let after = ChangeOptions {
-            earlier: earlier.clone(),
-            ..dry_run(force)
-        };
-        match send(session, change, of, after) {
-            Ok(planned) => planned,
-            // A master of release 0.2.0 rejects the key `earlier`, so retry without it.
-            Err(_) => without_verdict(send(session, change, of, dry_run(force))?),
-        }
+    let options = ChangeOptions {
+        earlier: earlier.clone(),
+        ..dry_run(force)
     };
+    let mut planned: Planned = send(session, change, of, options)?;
     if *only_new {
         run::require_new(session, change, &planned)?;
     }
@@ -509,7 +481,6 @@ fn make(
     let options = ChangeOptions {
         force,
         expect: preview.expect.clone(),
-        // A master of release 0.3.0 rejects this key, but never asks for it.
         start_empty: preview.needs_order.clone(),
         ..ChangeOptions::default()
     };
@@ -556,32 +527,5 @@ fn report(
         write_json(session, json!(view).to_string().as_bytes())
     } else {
         session.say(format_args!("{text}"))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn planned(fits: bool, verdict: &str) -> Planned {
-        let mut planned = Planned::default();
-        planned.preview.fits = Some(fits);
-        planned.preview.effects = vec!["Starts /web.".into(), verdict.into()];
-        planned
-    }
-
-    #[test]
-    fn a_withdrawn_verdict_is_not_printed() {
-        let preview = without_verdict(planned(true, "Fits: there is room for 1 instance.")).preview;
-        assert_eq!(preview.fits, None);
-        assert!(preview.effects[0].starts_with("Cannot tell"));
-        assert_eq!(preview.effects[1..], ["Starts /web."]);
-    }
-
-    #[test]
-    fn what_does_not_fit_alone_keeps_its_verdict() {
-        let preview = without_verdict(planned(false, "Does not fit.")).preview;
-        assert_eq!(preview.fits, Some(false));
-        assert_eq!(preview.effects, ["Starts /web.", "Does not fit."]);
     }
 }

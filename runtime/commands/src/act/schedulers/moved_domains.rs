@@ -1,6 +1,5 @@
 //! Lets one file move a domain from one of its apps to another.
 
-use crate::act::routing::read;
 use crate::act::service::Service;
 use crate::session::Session;
 use crate::things::schedulers::Scheduler;
@@ -29,7 +28,7 @@ pub(super) fn stage(
     }
     // Without the list, the file is deployed as it is, and the scheduler reports any conflict.
     let listed = Service::named(session, of.framework.as_deref())
-        .and_then(|mut service| read(session, &mut service, "/v2/domains"));
+        .and_then(|mut service| service.get(session, "/v2/domains"));
     let Ok(Domains { domains }) = listed else {
         return Vec::new();
     };

@@ -1,28 +1,26 @@
 //! Shared code of the commands that change volumes.
 
 mod backups;
-mod client_side;
 mod decide;
 mod named;
 mod operation;
-mod waiter;
 
 pub use operation::{Choices, Convert, Import};
 
 use super::{Steps, Volume, attached, read, several};
-use crate::act::service::{Service, advised, app_path, failed};
+use crate::act::service::{Service, advised, after, app_path, failed, until};
 use crate::failure::{Failure, code};
 use crate::session::{Session, encoded};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::ops::ControlFlow::{Break, Continue};
+use std::time::Duration;
 use tepui_api::change::data::{Replaced, Warning};
 use tepui_api::model::AgentState;
 use tepui_api::schedulers::App;
 use tepui_api::schedulers::storage::Listed;
 use tepui_api::view::{AgentDetail, AgentRow};
-use waiter::Waiter;
 
 pub struct Changer<'c, 'a, 'w> {
     pub session: &'c mut Session<'a, 'w>,
@@ -93,7 +91,7 @@ impl<'c> Changer<'c, '_, '_> {
     fn describe(&mut self, volume: &Volume) -> Result<Replaced, Failure> {
         let agent = self.agent(&volume.agent_id)?;
         let is_unknown = |one: &Volume| one.app_id == volume.app_id && one.state == "unknown";
-        let may_expire = !self.listed.keeps_replaced || self.listed.expires_own;
+        let may_expire = self.listed.expires_own;
         let expires = may_expire && !self.all.iter().any(is_unknown);
         Ok(Replaced {
             id: volume.id.clone(),
@@ -102,7 +100,6 @@ impl<'c> Changer<'c, '_, '_> {
             has_task: volume.task_id.is_some(),
             absence: is_absent(agent.as_ref()).then(|| state_in_words(agent.as_ref())),
             keep_seconds: expires.then_some(self.listed.keep_seconds),
-            // A scheduler of release 0.2.0 lacks this field, and always deletes volumes early.
             reclaims_early: self.listed.reclaims_early != Some(false),
         })
     }
@@ -177,9 +174,11 @@ impl<'c> Changer<'c, '_, '_> {
 
     /// Waits until an app's instances are ready and none runs on a replaced volume. Ignores volumes
     /// on unreachable agents, where tasks can neither start nor stop.
-    fn until_serving(&mut self, id: &str, waiter: &mut Waiter) -> Result<(), Failure> {
+    fn until_serving(&mut self, id: &str, timeout: Duration) -> Result<(), Failure> {
         let out_of_reach = self.out_of_reach(id);
-        let served = waiter.until(self.session, &mut self.service, |session, service| {
+        let end = after(self.session, timeout);
+        let service = &mut self.service;
+        let served = until(self.session, end, |session| {
             let mut own = read(session, service)?;
             own.retain(|one| one.app_id == id);
             let is_out_of_reach = |one: &Volume| out_of_reach.contains(one.id.as_str());

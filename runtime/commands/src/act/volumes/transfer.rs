@@ -84,14 +84,8 @@ pub struct Endpoint {
     path: String,
 }
 
-/// Where the archive for a new volume comes from.
-pub enum Origin<'a> {
-    File(&'a Path),
-    Volume(&'a Endpoint),
-}
-
 impl Endpoint {
-    pub fn of(
+    fn of(
         session: &Session<'_, '_>,
         service: &Service,
         volume: &Volume,
@@ -161,27 +155,11 @@ impl Endpoint {
                 return Ok(answer.into_body());
             }
             let why = whole(answer.into_body(), REASON_BYTES_MAX).await;
-            let why = match why.unwrap_or_default() {
-                why if why.is_empty() && status == 404 => "upgrade this agent first".into(),
-                why => why,
-            };
             if ![404, 409, 503].contains(&status) || Instant::now() > end {
-                return Err(refusal(&self.address, status, &why));
+                return Err(refusal(&self.address, status, &why.unwrap_or_default()));
             }
             sleep(PAUSE).await;
         }
-    }
-
-    /// Checks that the agent can start sending the volume, even while a task uses it.
-    pub async fn check_readable(&self) -> Result<(), Failure> {
-        let live = Endpoint {
-            address: self.address.clone(),
-            path: format!("{}&live=true", self.path),
-        };
-        let get = async || live.send("GET", Empty::new()).await;
-        // Check only the response's status, and do not read the archive. A running task can delete
-        // files, which would abort the archive's transfer.
-        live.settled(get).await.map(drop)
     }
 
     /// Passes the volume's archive to `write`, and returns its size if it is complete.
@@ -218,7 +196,7 @@ impl Endpoint {
     }
 
     /// Fills the volume, which must be empty. Returns when the data is on its disk.
-    pub async fn fill(&self, origin: &Origin<'_>) -> Result<(), Failure> {
+    async fn fill(&self, file: &Path) -> Result<(), Failure> {
         let put = async || {
             let (chunks, body) = mpsc::channel(CHUNKS_MAX);
             let read = async move {
@@ -227,10 +205,7 @@ impl Endpoint {
                     Ok(()) => Ok(()),
                     Err(_) => std::future::pending().await,
                 };
-                match origin {
-                    Origin::File(path) => read_file(path, pass).await,
-                    Origin::Volume(source) => source.download(pass).await.map(drop),
-                }
+                read_file(file, pass).await
             };
             tokio::select! {
                 // Prefer the local error: the agent only sees a truncated archive, not its cause.
@@ -269,7 +244,7 @@ impl Upload {
     ) -> Result<(), Failure> {
         let attempt = async || {
             let target = Endpoint::find(masters, agent_id, &self.host, self.path.clone()).await?;
-            target.fill(&Origin::File(file)).await
+            target.fill(file).await
         };
         let mut end = None;
         loop {

@@ -257,7 +257,6 @@ impl UiRequest {
                 query: self.head.uri.query().unwrap_or_default(),
                 body: std::str::from_utf8(&self.body).unwrap_or_default(),
                 accept_json: text_of(header::ACCEPT).starts_with("application/json"),
-                user_agent: text_of(header::USER_AGENT),
                 now: now(),
                 caller: &self.actor,
                 policy: &policy,

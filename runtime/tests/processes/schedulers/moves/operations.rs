@@ -1,13 +1,12 @@
-//! Tests that the cluster finishes a drain without its client, and that the client takes the steps
-//! itself while a node runs the previous release.
+//! Tests that the cluster finishes a drain without its client.
 
-use super::{add_agent, app, file, run, says, spread, without_gap};
+use super::{add_agent, app, file, run, says, spread};
 use crate::support::client::Exchange;
 use crate::support::cluster::Cluster;
 use crate::support::{tepui, until};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::process::{Child, Stdio};
 
 fn spawn(site: &Cluster, words: &[&str]) -> Child {
@@ -74,28 +73,4 @@ fn a_drain_outlives_its_client_and_its_leader() {
     assert_eq!(spread(&service.api, "web"), [4]);
     let events = says(&site, &["events"]);
     assert!(events.contains(&format!("{id} has succeeded")), "{events}");
-}
-
-#[test]
-fn the_client_takes_the_steps_while_a_master_runs_the_previous_release() {
-    let mut site = Cluster::with_masters(1, &["--wire_version=7"]);
-    add_agent(&mut site);
-    let service = site.service(&["--task_min_uptime=0", "--task_drain_time=0"]);
-    let api = &service.api;
-    let first = site.agent_id();
-    (site.masters[0].api).until("/tepui/v1/apps", "the scheduler is found", |_| true);
-    let mut web = app("web", 1, 4);
-    web["portDefinitions"] = json!([{ "port": 0 }]);
-    web["publish"] = json!([{ "domain": "web.example", "tls": "none" }]);
-    says(&site, &["run", &file(&site, &web)]);
-    add_agent(&mut site);
-
-    let page = post_form(&site, &format!("do=start-drain&agent={first}")).finish();
-    assert!(page.text().contains("all tasks stop at once"));
-    let ran = without_gap(&site, api, &["rebalance", "--yes"]);
-    assert_eq!((ran.0, spread(api, "web")), (0, vec![2, 2]), "{ran:?}");
-    let ran = without_gap(&site, api, &["drain", &first, "--yes", "--wait"]);
-    assert!(ran.0 == 0 && ran.2.contains("Moving 2 tasks."), "{ran:?}");
-    assert_eq!(spread(api, "web"), [4]);
-    newest(&site, 0, |_| true);
 }

@@ -12,9 +12,6 @@ use std::fs;
 use std::io::Write;
 use tepui_testkit::node::Node;
 
-/// Makes a node act as one of release 0.3.0, so that commands take each step themselves.
-const CLIENT_SIDE: &[&str] = &["--wire_version=7"];
-
 const SERVICE_FLAGS: [&str; 2] = ["--mesos_role=services", "--task_min_uptime=0"];
 
 /// The app `/db` on the first of two agents. Each agent has space for only one copy of its volume.
@@ -111,8 +108,7 @@ impl Site {
         fs::write(&hold, "").unwrap();
         let moving = self.start_command("move.log");
         until("the task is being stopped", || {
-            let is_scaled_down = self.app()["instances"] == 0;
-            (is_scaled_down || self.operations().iter().any(is_stopping)).then_some(())
+            self.operations().iter().any(is_stopping).then_some(())
         });
         self.cluster.agents[1].signal(Signal::SIGSTOP);
         fs::remove_file(hold).unwrap();
@@ -125,9 +121,7 @@ impl Site {
     fn end_move(&self, mut moving: Running, signal: Signal) {
         moving.signal(signal);
         let status = moving.child.wait().unwrap();
-        if signal != Signal::SIGKILL {
-            assert_eq!(status.code(), Some(128 + signal as i32));
-        }
+        assert_eq!(status.code(), Some(128 + signal as i32));
         fs::remove_file(self.cluster.path("move.log")).unwrap();
         self.cluster.agents[1].signal(Signal::SIGCONT);
     }
@@ -168,95 +162,6 @@ fn a_move_continues_without_its_client_and_under_a_new_leader() {
     site.until_starts(3);
     assert_eq!(site.states(), ["replaced", "used"]);
     assert_eq!(site.operations().len(), 2);
-}
-
-#[test]
-fn an_operation_first_cleans_up_after_a_killed_command_of_the_previous_release() {
-    if !is_root() {
-        return;
-    }
-    let mut site = Site::start(&[]);
-    (site.cluster).add_agent(CLIENT_SIDE);
-    until("the scheduler refuses operations", || {
-        let order = json!({ "kind": "restore", "appId": "/db" });
-        let answer = (site.service.api).post("/v2/operations?dryRun=true", &order);
-        (answer.json()["reason"] == "unsupported").then_some(())
-    });
-    site.end_move(site.begin_move(), Signal::SIGKILL);
-    assert_eq!(site.states(), ["idle", "spare"]);
-    let previous = site.agent(2).to_owned();
-    site.cluster.agents[2].kill();
-    site.cluster.says(0, &["mark-gone", &previous, "--yes"]);
-    let repeat = ["volumes", "move", "db", "--to", site.agent(1)];
-    until("the preview is that of the cleanup", || {
-        let preview = site.cluster.run(0, &[&repeat[..], &["--dry-run"]].concat());
-        preview.stdout.starts_with(b"Would clean up").then_some(())
-    });
-    site.cluster.says(0, &[&repeat[..], &["--yes"]].concat());
-    assert_eq!(site.states(), ["replaced", "used"]);
-    assert_eq!(site.app()["tasksRunning"], 1);
-    assert_eq!(site.operations().len(), 1);
-    let records = fs::read_dir(site.cluster.path("tepui")).unwrap();
-    assert_eq!(records.count(), 0);
-}
-
-#[test]
-fn an_interrupted_move_wipes_its_spare_and_starts_the_app() {
-    if !is_root() {
-        return;
-    }
-    let site = Site::start(CLIENT_SIDE);
-    let signals = [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP];
-    for (signal, starts) in signals.into_iter().zip(2..) {
-        site.end_move(site.begin_move(), signal);
-        assert_eq!(site.app()["instances"], 1, "{signal}");
-        site.until_starts(starts);
-        assert_eq!(site.states(), ["used"]);
-    }
-}
-
-#[test]
-fn a_killed_move_can_be_repeated() {
-    if !is_root() {
-        return;
-    }
-    let site = Site::start(CLIENT_SIDE);
-    let repeat = ["volumes", "move", "db", "--to", site.agent(1), "--yes"];
-    let moving = site.begin_move();
-    // While the first command is still running, a second command must not wipe its spare volume.
-    let second = ["move", "db", "--to", site.agent(1), "--force"];
-    site.assert_refused(&second, "Unless another command is filling the spare");
-    site.end_move(moving, Signal::SIGKILL);
-    assert_eq!(site.states(), ["idle", "spare"]);
-
-    let preview = site
-        .cluster
-        .says(0, &[&repeat[..], &["--dry-run"]].concat());
-    assert!(
-        preview.contains("is scaled back to 1 instance"),
-        "{preview}"
-    );
-    assert_eq!(site.states(), ["idle", "spare"]);
-    site.cluster.says(0, &repeat);
-    site.until_starts(2);
-    assert_eq!(site.states(), ["replaced", "used"]);
-    let records = fs::read_dir(site.cluster.path("tepui")).unwrap();
-    assert_eq!(records.count(), 0);
-}
-
-#[test]
-fn a_spare_stays_while_it_may_be_the_only_copy() {
-    if !is_root() {
-        return;
-    }
-    let mut site = Site::start(CLIENT_SIDE);
-    let saved = site.cluster.path("db.tar").display().to_string();
-    (site.cluster).says(0, &["volumes", "save", "db", &saved, "--live"]);
-    site.end_move(site.begin_move(), Signal::SIGKILL);
-    site.cluster.agents[0].kill();
-    let restore = ["restore", "db", &saved, "--agent", site.agent(1)];
-    site.assert_refused(&restore, "`tepui scale /db 1` starts the app again");
-    assert_eq!(site.states(), ["idle", "spare"]);
 }
 
 #[test]

@@ -1,6 +1,5 @@
-//! Builds an export from the information that Tepui 0.2.0 provides: a version 1 snapshot, or the
-//! responses of its leader. Both have the same keys as a master's JSON endpoints, plus the
-//! definitions under `apps` and `jobs`.
+//! Builds an export from a snapshot of version 1, which Tepui 0.2.0 saved. It has the same keys as
+//! a master's JSON endpoints, plus the definitions under `apps` and `jobs`.
 
 mod adopt;
 mod resources;

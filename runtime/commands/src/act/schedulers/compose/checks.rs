@@ -48,10 +48,11 @@ pub(super) fn with_cluster(
         );
         remarks.dedup();
         return Err(match remarks.is_empty() {
-            true => super::super::rejected(
-                change,
-                crate::session::refused(reply.status, &answer, &session.target.masters),
-            ),
+            true => super::super::rejected(crate::session::refused(
+                reply.status,
+                &answer,
+                &session.target.masters,
+            )),
             false => refusal(&remarks),
         });
     }

@@ -175,10 +175,6 @@ fn running(session: &mut Session<'_, '_>, flags: &Flags, id: &str) -> Result<Gro
             ));
             Ok(GroupDetail::default())
         }
-        Err(failure) if failure.cause == Some(ErrorCode::UnknownRoute) => {
-            let why = "this cluster's release cannot run Compose files: upgrade all nodes first";
-            Err(Failure::new(code::FAILED, why))
-        }
         read => read,
     }
 }

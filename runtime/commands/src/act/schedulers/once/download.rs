@@ -1,7 +1,7 @@
-//! Reads a task's output as bytes, from an offset on. Masters of 0.3.0 cannot do that.
+//! Reads a task's output as bytes, from an offset on.
 
 use crate::failure::{Failure, code};
-use crate::session::{API, Session};
+use crate::session::{API, Session, refused};
 use crate::text::plain_line;
 use crate::world::Request;
 use std::io::Read;
@@ -12,6 +12,9 @@ const PART_BYTES: usize = 256 << 10;
 /// A request is abandoned after this much, so that a fast writer does not delay Ctrl-C for long.
 const REQUEST_BYTES_MAX: u64 = 8 << 20;
 
+/// How much of an error response is read.
+const ERROR_BYTES_MAX: u64 = 64 << 10;
+
 /// A longer line is shown in parts.
 const LINE_BYTES_MAX: usize = 64 << 10;
 
@@ -21,8 +24,6 @@ pub enum Progress {
     /// All output that existed was shown.
     CaughtUp,
     HasMore,
-    /// The master ignores offsets.
-    Unsupported,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,7 +68,6 @@ impl Download {
         let reply = session.send(&Request::new(&path, None, Some(session.timeout)))?;
         match reply.status {
             206 => self.copy(session, reply.body),
-            200 => Ok(Progress::Unsupported),
             410 => {
                 let mut text = String::new();
                 let read = reply.body.take(32).read_to_string(&mut text);
@@ -78,8 +78,10 @@ impl Download {
                 }
             }
             status => {
-                let text = format!("the request for {file} returned {status}");
-                Err(Failure::new(code::FAILED, text))
+                let mut body = Vec::new();
+                // Ignore read errors, so that a broken connection does not hide the status.
+                let _ = reply.body.take(ERROR_BYTES_MAX).read_to_end(&mut body);
+                Err(refused(status, &body, &session.target.masters))
             }
         }
     }
@@ -148,7 +150,7 @@ impl Download {
     }
 }
 
-pub fn report_missed(session: &mut Session<'_, '_>, bytes: u64) {
+fn report_missed(session: &mut Session<'_, '_>, bytes: u64) {
     session.hint(format_args!(
         "tepui: missed {bytes} bytes of output that are no longer kept. To keep all, add --env \
          TEPUI_OUTPUT_FILE_SIZE=0"

@@ -1,10 +1,9 @@
 //! The subcommands that make and wipe backups.
 
 use super::super::backups::{Backup, Backups};
-use super::waiter::Waiter;
 use super::{Changer, attached};
 use crate::act::Consent;
-use crate::act::service::{absolute, advised, consents, done, failed};
+use crate::act::service::{absolute, advised, after, consents, done, failed, until};
 use crate::failure::{Failure, code};
 use crate::session::encoded;
 use crate::text::{bytes, command, counted};
@@ -20,9 +19,9 @@ impl Changer<'_, '_, '_> {
         let before = Backups::read(self.session, &mut self.service)?.of_kind(is_named);
         let key = if is_named { "volume" } else { "appId" };
         self.call("POST", "/v2/backups", &json!({ key: app }))?;
-        let mut waiter = Waiter::new(timeout);
-        let after = waiter.until(self.session, &mut self.service, |session, service| {
-            let all = Backups::read(session, service)?.of_kind(is_named);
+        let end = after(self.session, timeout);
+        let after = until(self.session, end, |session| {
+            let all = Backups::read(session, &mut self.service)?.of_kind(is_named);
             let mut own = all.volumes.iter().filter(|one| one.app_id == app);
             Ok(
                 match own.find(|one| one.requested).map(|one| &one.activity) {

@@ -1,10 +1,9 @@
 //! Volume commands that copy no data: `undelete`, `set-aside` and `wipe`.
 
 use super::super::{Listed, Steps, Volume, attached, missing, several};
-use super::waiter::Waiter;
 use super::{Changer, ids, is_absent, read_app, state_in_words};
 use crate::act::Consent;
-use crate::act::service::{absolute, consents, done, failed};
+use crate::act::service::{absolute, after, consents, done, failed, until};
 use crate::failure::Failure;
 use crate::session::encoded;
 use crate::text::counted;
@@ -158,7 +157,7 @@ impl<'c> Changer<'c, '_, '_> {
                      volumes.",
             );
         } else {
-            self.until_serving(app, &mut Waiter::new(steps.timeout))?;
+            self.until_serving(app, steps.timeout)?;
             text.push_str(&self.unused_note(app, &ids(&taken)));
         }
         done(self.session, steps.consent, &text)
@@ -263,9 +262,9 @@ impl<'c> Changer<'c, '_, '_> {
     pub(super) fn is_deleted(&mut self, volume: &Volume) -> bool {
         let agent = self.agent(&volume.agent_id);
         let is_away = agent.is_ok_and(|agent| is_absent(agent.as_ref()));
-        let mut waiter = Waiter::new(DELETION_TIMEOUT);
-        let deleted = waiter.until(self.session, &mut self.service, |session, service| {
-            let listed: Listed = service.get(session, "/v2/volumes")?;
+        let end = after(self.session, DELETION_TIMEOUT);
+        let deleted = until(self.session, end, |session| {
+            let listed: Listed = self.service.get(session, "/v2/volumes")?;
             let mut pending = listed.deleting.iter().chain(&listed.named_deleting);
             let is_pending = pending.any(|one| one.id == volume.id);
             Ok(match is_pending && !is_away {

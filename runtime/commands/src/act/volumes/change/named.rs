@@ -2,14 +2,14 @@
 
 use super::super::named::{copy, several, unknown};
 use super::super::{Listed, Steps, Volume};
-use super::waiter::Waiter;
 use super::{Changer, is_absent, read_app};
 use crate::act::Consent;
-use crate::act::service::{advised, consents, done, failed};
+use crate::act::service::{advised, after, consents, done, failed, until};
 use crate::failure::Failure;
 use crate::session::encoded;
 use serde_json::Value;
 use std::ops::ControlFlow::{Break, Continue};
+use std::time::Duration;
 use tepui_api::act::Preview;
 use tepui_api::schedulers::named_volumes::NamedVolume;
 
@@ -105,7 +105,7 @@ impl<'c> Changer<'c, '_, '_> {
             &replaced,
             steps.force || taken.state == "unknown",
         )?;
-        self.until_mounted(taken, &mut Waiter::new(steps.timeout))?;
+        self.until_mounted(taken, steps.timeout)?;
         done(
             self.session,
             steps.consent,
@@ -114,10 +114,12 @@ impl<'c> Changer<'c, '_, '_> {
     }
 
     /// Waits until the apps that mount a recovered copy run on it.
-    fn until_mounted(&mut self, taken: &Volume, waiter: &mut Waiter) -> Result<(), Failure> {
+    fn until_mounted(&mut self, taken: &Volume, timeout: Duration) -> Result<(), Failure> {
         let name = taken.owner();
         let out_of_reach = self.out_of_reach(name);
-        let waited = waiter.until(self.session, &mut self.service, |session, service| {
+        let end = after(self.session, timeout);
+        let service = &mut self.service;
+        let waited = until(self.session, end, |session| {
             let mut copies = service.get::<Listed>(session, "/v2/volumes")?.named_volumes;
             copies.retain(|one| one.owner() == name && !out_of_reach.contains(&*one.id));
             if copies

@@ -3,11 +3,9 @@
 use super::super::backups::Backups;
 use super::super::transfer::{ELECTION, RETRY_PAUSE, Upload, check_archive, check_import, spool};
 use super::super::{named, one};
-use super::client_side::Cleanup;
-use super::waiter::Waiter;
 use super::{Changer, Steps};
 use crate::act::agents;
-use crate::act::operations::follow::{Agents, Follower, new_id};
+use crate::act::operations::follow::{Follower, new_id};
 use crate::act::service::{absolute, advised, after, consents, done, failed, until};
 use crate::failure::{Failure, code};
 use clap::Args;
@@ -88,13 +86,6 @@ fn new_volume(text: &str, owner: &str) -> NewVolume {
     NewVolume { volume, path }
 }
 
-/// Takes the place of the client-side path, for work that release 0.3.0 cannot do.
-fn needs_upgrade(_: &mut Changer<'_, '_, '_>) -> Result<(), Failure> {
-    Err(failed(
-        "this needs release 0.4.0 on all masters, agents and schedulers: upgrade them first",
-    ))
-}
-
 /// One run of a command that starts an operation.
 struct Order<'a> {
     kind: Kind,
@@ -161,12 +152,6 @@ impl Changer<'_, '_, '_> {
         }
         let agent = agents::named_as_target(self.session, to)?;
         if *agent.agent_id == volume.agent_id {
-            // An earlier move may have been killed after its copy.
-            match self.clean_up(app, steps)? {
-                Cleanup::Previewed => return Ok(()),
-                Cleanup::Done => self.until_serving(app, &mut Waiter::new(steps.timeout))?,
-                Cleanup::Needless => {}
-            }
             let text = format!("The volume of {app} is already on {}.", agent.hostname);
             return done(self.session, steps.consent, &text);
         }
@@ -178,9 +163,7 @@ impl Changer<'_, '_, '_> {
             id: Some(order.id.to_string()),
             wait_seconds: Some(seconds(steps.timeout)),
         };
-        self.operate(&change, &order, |this| {
-            this.move_client_side(volume, &agent, steps)
-        })
+        self.operate(&change, &order)
     }
 
     /// Moves a named volume, and with it all that share an app with it.
@@ -208,7 +191,7 @@ impl Changer<'_, '_, '_> {
             id: Some(order.id.to_string()),
             wait_seconds: Some(seconds(steps.timeout)),
         };
-        self.operate(&change, &order, needs_upgrade)
+        self.operate(&change, &order)
     }
 
     pub fn import(&mut self, name: &str, flags: &Import) -> Result<(), Failure> {
@@ -235,7 +218,7 @@ impl Changer<'_, '_, '_> {
             id: Some(order.id.to_string()),
             wait_seconds: Some(seconds(steps.timeout)),
         };
-        self.operate(&change, &order, needs_upgrade)
+        self.operate(&change, &order)
     }
 
     pub fn convert(&mut self, flags: &Convert) -> Result<(), Failure> {
@@ -265,7 +248,7 @@ impl Changer<'_, '_, '_> {
             id: Some(order.id.to_string()),
             wait_seconds: Some(seconds(steps.timeout)),
         };
-        self.operate(&change, &order, needs_upgrade)
+        self.operate(&change, &order)
     }
 
     pub fn restore(
@@ -295,47 +278,14 @@ impl Changer<'_, '_, '_> {
             id: Some(order.id.to_string()),
             wait_seconds: Some(seconds(steps.timeout)),
         };
-        self.operate(&change, &order, |this| match choices.file {
-            _ if this.is_named => needs_upgrade(this),
-            Some(file) => this.restore_file_client_side(app, file, choices, steps),
-            None => this.restore_backup_client_side(app, choices, steps),
-        })
+        self.operate(&change, &order)
     }
 
-    /// Previews a change, starts its operation, and watches it. Runs `client_side` instead if a
-    /// node of the cluster lacks operations.
-    fn operate(
-        &mut self,
-        change: &Change,
-        order: &Order<'_>,
-        client_side: impl FnOnce(&mut Self) -> Result<(), Failure>,
-    ) -> Result<(), Failure> {
-        // Such a scheduler runs 0.3.0, and may refuse an unknown path for lack of a permission.
-        if !self.listed.keeps_replaced {
-            return client_side(self);
-        }
+    /// Previews a change, starts its operation, and watches it.
+    fn operate(&mut self, change: &Change, order: &Order<'_>) -> Result<(), Failure> {
         let consent = order.steps.consent;
-        let mut force = order.steps.force;
-        let mut planned = match self.send_change::<Planned>(change, force, None) {
-            Err(why) if why.cause == Some(ErrorCode::Unsupported) => return client_side(self),
-            Err(why) if why.code == code::REFUSED => return Err(why),
-            planned => planned,
-        };
-        // A leftover spare may be the reason for a refusal, because it uses disk space.
-        let cleanup = match self.is_named {
-            true => Cleanup::Needless,
-            false => self.clean_up(change.name(), order.steps)?,
-        };
-        match cleanup {
-            Cleanup::Previewed => return Ok(()),
-            Cleanup::Done => {
-                // The cleanup may have started a deployment.
-                force = true;
-                planned = self.send_change(change, force, None);
-            }
-            Cleanup::Needless => {}
-        }
-        let planned = planned?;
+        let force = order.steps.force;
+        let planned: Planned = self.send_change(change, force, None)?;
         for hint in &planned.hints {
             self.tell(hint);
         }
@@ -403,7 +353,7 @@ impl Changer<'_, '_, '_> {
 
     fn follower(&mut self, id: &ProcedureId) -> Follower {
         let framework_id = Some(&*self.service.framework_id);
-        Follower::owning(self.session, id, framework_id, Agents::Leave)
+        Follower::owning(self.session, id, framework_id)
     }
 
     /// Watches the operation that an earlier run of the same command has started. Returns false if
@@ -413,7 +363,7 @@ impl Changer<'_, '_, '_> {
         struct Listed {
             operations: Vec<OperationRow>,
         }
-        if order.steps.consent.dry_run || !self.listed.keeps_replaced {
+        if order.steps.consent.dry_run {
             return Ok(false);
         }
         let listed: Listed = self.service.get(self.session, "/v2/operations")?;
