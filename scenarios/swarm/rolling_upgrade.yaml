@@ -1,9 +1,9 @@
 # What breaks: everything that `random_faults_3.yaml` breaks, while the cluster is upgraded from the
-# oldest release: masters, then agents. In addition, random processes are upgraded and downgraded.
+# previous release: masters, then agents. In addition, random processes are upgraded and downgraded.
 # What must hold: the same as in that scenario, and nodes of both releases read each other's
 # messages and files.
 cluster:
-  release: oldest
+  release: previous
   masters: 3
   spare_masters: 6
   agents: 20

@@ -1,10 +1,10 @@
-# What breaks: only the processes that an upgrade replaces. A cluster of the oldest release is
+# What breaks: only the processes that an upgrade replaces. A cluster of the previous release is
 # upgraded in the documented order: masters, agents, schedulers. Old executors keep running under
 # new agents.
 # What must hold: nodes of both releases read each other's messages and files, no task is lost
 # because of the upgrade, and no agent is marked unreachable.
 cluster:
-  release: oldest
+  release: previous
   masters: 3
   agents: 6
   master: { log: { snapshot_every: 32, retain: 8 } }

@@ -133,12 +133,6 @@ impl Verb {
     pub fn name(self) -> &'static str {
         self.into()
     }
-
-    /// Whether release 0.2.0 can read this verb.
-    #[must_use]
-    pub fn is_in_release_0_2(self) -> bool {
-        self <= Verb::Admin
-    }
 }
 
 impl Action {

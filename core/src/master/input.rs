@@ -104,11 +104,4 @@ pub enum Input {
     },
     /// From now on, this master offers only agents on these hosts whenever it leads.
     Whitelist(Whitelist),
-    /// Another master has connected. Procedures start only if no member uses an earlier format.
-    MasterVersion {
-        /// The other master.
-        id: MasterId,
-        /// Its [wire version](crate::wire::VERSION).
-        version: u16,
-    },
 }

@@ -13,7 +13,7 @@ use super::opaque::{Opaque, Reader};
 use super::out::Out;
 use super::state::MasterState;
 use super::subscriber::{LaunchReader, Subscriber};
-use crate::ids::{MasterId, Peer};
+use crate::ids::Peer;
 use crate::invariant::{self, Cost, Violation};
 use crate::log::{self, Position};
 use crate::machine::Machine;
@@ -51,8 +51,6 @@ pub struct MasterNode {
     pub(super) append_token: u64,
     pub(super) membership_epoch: u64,
     pub(super) addresses: Addresses,
-    /// The masters that have last connected with the wire format of a release before 0.4.0.
-    pub(super) earlier_masters: BTreeSet<MasterId>,
     pub(super) handover: Handover,
     pub(super) history: History,
     #[serde(skip)]
@@ -103,7 +101,6 @@ impl MasterNode {
             rng: rng.fork("leading"),
             membership_epoch: log.membership().epoch(),
             addresses: Addresses::new(&config.log.bootstrap),
-            earlier_masters: BTreeSet::new(),
             handover: Handover::default(),
             history: History::default(),
             launch_reader: None,
@@ -454,7 +451,6 @@ impl Machine for MasterNode {
                 self.feed_log(now, log::Input::LinkBroken { with });
             }
             Input::MasterAt(master) => self.on_master_at(master, out),
-            Input::MasterVersion { id, version } => self.on_master_version(id, version),
             Input::ChangeMasters { token, change } => {
                 self.feed_log(now, log::Input::Change { token, change });
             }

@@ -10,8 +10,6 @@ use serde::{Deserialize, Serialize};
 pub(super) struct Claims {
     /// The logic's last set of claims.
     pub(super) wanted: Vec<Claim>,
-    /// Whether the master that last confirmed this instance as the leader reads claims.
-    pub(super) are_read: bool,
     /// States that the logic has yet to handle.
     pub(super) news: Option<Vec<ClaimStatus>>,
 }
@@ -39,10 +37,7 @@ impl SchedulerDriver {
     }
 
     fn send_claims(&mut self, cx: &mut Context<'_>) {
-        // Only instances learn what their master reads. A master of an earlier release ignores the
-        // claims of other schedulers.
-        let is_read = !self.is_instance || self.claims.are_read;
-        if is_read && self.is_subscribed() {
+        if self.is_subscribed() {
             self.call(Call::Claims(self.claims.wanted.clone()), cx);
         }
     }

@@ -17,7 +17,7 @@ pub struct KnownVolumes(pub Option<Arc<VolumeDirectory>>);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[allow(missing_docs, reason = "the messages describe the variants")]
 pub enum Unmountable {
-    #[error("the master has reported no named volumes: it may run a release before 0.4.0")]
+    #[error("the master has reported no named volumes yet")]
     NoDirectory,
     #[error(
         "the volume {0} does not exist, or this scheduler may not use it: add it to the volumes \

@@ -19,10 +19,10 @@ mod listening;
 pub mod node;
 pub mod notify;
 mod occupants;
+pub mod old_nodes;
 pub mod peers;
 mod sealing;
 mod secrets;
 pub mod security;
-pub mod version_1;
 #[cfg(feature = "zookeeper")]
 pub mod zookeeper;

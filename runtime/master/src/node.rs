@@ -10,8 +10,8 @@ use crate::http::ui::next_change::RegistryVersion;
 use crate::http::ui::{Mirror, Unexplained};
 use crate::listening;
 use crate::occupants::Occupants;
+use crate::old_nodes::OldNodes;
 use crate::peers::{self, Admitted, Connections, PeerGuard};
-use crate::version_1::OldCallers;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -316,8 +316,8 @@ pub struct MasterPeers {
     pub newest: NewestLinks,
     /// The async runtime of this master's node. Masters and schedulers are served on it.
     pub own: Runtime,
-    /// The nodes that have connected to this master using version 1 of the wire format.
-    pub old_callers: Arc<OldCallers>,
+    /// The nodes that this master has refused because of their release.
+    pub old_nodes: Arc<OldNodes>,
     /// Authenticates peers.
     pub guard: PeerGuard,
 }
@@ -363,15 +363,11 @@ impl MasterPeers {
             Ok(admitted) => admitted,
             Err(why) => return stream.refuse(&why).await,
         };
-        self.guard.connections.note_version(peer, stream.version());
         match hello.kind {
             Kind::Master(from) => {
                 if self.admits(from, &hello) {
                     let peers = self.clone();
-                    let version = stream.version();
                     self.own.spawn(async move {
-                        let input = Input::MasterVersion { id: from, version };
-                        peers.node.input(input).await;
                         peers.report_address(from, hello.address.clone()).await;
                         peers.read_master(from, &hello, stream, &admitted).await;
                     });
@@ -497,8 +493,8 @@ impl MasterPeers {
                 // Check again: this master's log may have become part of a different cluster since
                 // the link was opened.
                 Ok(Some(_)) if !self.admits(from, hello) => break None,
-                Ok(Some(message))
-                    if self.cluster.get() == 0 && self.old_callers.blocks(&message) => {}
+                Ok(Some(message)) if self.cluster.get() == 0 && self.old_nodes.blocks(&message) => {
+                }
                 Ok(Some(message)) => {
                     let input = Input::FromMaster { from, message };
                     if self.from_masters.send(input).await.is_err() {

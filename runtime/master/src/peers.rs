@@ -15,7 +15,6 @@ use tepui_core::message::agent::ToMaster;
 use tepui_core::message::scheduler;
 use tepui_core::model::AgentInfo;
 use tepui_core::procedure::ProcedureId;
-use tepui_core::wire;
 use tepui_http::secure::{self, Arrival, Name};
 use tepui_process::access::{Caller, Credential, Denied, Gate, How, Identity, owner};
 use tepui_process::cli::security;
@@ -38,9 +37,6 @@ const REFUSAL_INTERVAL: Duration = Duration::from_secs(60);
 /// How many causes of refusal are remembered per interval. Further causes are audited on every
 /// attempt.
 const REFUSALS_MAX: usize = 4_096;
-
-/// The first wire version whose agents can use secrets and certificates.
-const SECRETS_SINCE_VERSION: u16 = 6;
 
 const NO_NAME: &str = "The cluster is secure now, and this connection is not authenticated.";
 
@@ -71,8 +67,6 @@ struct Entry {
     certificate: Option<secure::Peer>,
     caller: Caller,
     cut: Arc<Notify>,
-    /// The peer's version of the wire format.
-    version: u16,
     /// Set once the peer has sent an agent's registration.
     agent: Option<AgentName>,
 }
@@ -161,28 +155,6 @@ impl Connections {
             true => causes.insert(cause),
             false => !causes.contains(&cause),
         }
-    }
-
-    /// Records the version of the wire format that `peer` uses.
-    pub(crate) fn note_version(&self, peer: Peer, version: u16) {
-        if let Some(entry) = self.0.open.lock().get_mut(&peer) {
-            entry.version = version;
-        }
-    }
-
-    /// The address of one connected agent whose release supports neither secrets nor TLS.
-    pub(crate) fn outdated_agent(&self) -> Option<IpAddr> {
-        let open = self.0.open.lock();
-        let mut agents = open.values().filter(|entry| entry.kind == Kind::Agent);
-        let previous = agents.find(|entry| entry.version < SECRETS_SINCE_VERSION);
-        previous.map(|entry| entry.from.ip())
-    }
-
-    /// Describes one connected node of a release before 0.3.0, as in "agent at 10.0.0.7".
-    pub(crate) fn earlier_node(&self) -> Option<String> {
-        let open = self.0.open.lock();
-        let earlier = open.values().find(|entry| entry.version < wire::OF_0_3)?;
-        Some(format!("{} at {}", name(earlier.kind), earlier.from.ip()))
     }
 
     /// Queues a refusal for the audit log, so that the node's loop does not wait for a disk.
@@ -382,7 +354,6 @@ impl PeerGuard {
             certificate: proof.0.peer.clone(),
             caller: caller.clone(),
             cut: Arc::clone(&cut),
-            version: wire::VERSION,
             agent: None,
         };
         let mut open = self.connections.0.open.lock();

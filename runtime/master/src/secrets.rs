@@ -237,7 +237,7 @@ async fn set(State(master): State<MasterHttp>, caller: Caller, head: Parts, body
     if stored.is_none_or(|stored| stored != value.0) {
         let sealed = security.seal(&context, &value.0).await;
         let sealed = sealed.map_err(IntoAnswer::into_answer)?;
-        let change = set_secret(&master, name, sealed).await;
+        let change = set_secret(&master, name, sealed);
         store(&master, &head, change, &format!("Set the secret {name}.")).await?;
     }
     let access = security.access();
@@ -245,13 +245,11 @@ async fn set(State(master): State<MasterHttp>, caller: Caller, head: Parts, body
     Ok(json(&listing(&access, stored.into_iter()), None))
 }
 
-async fn set_secret(master: &MasterHttp, name: &str, value: Sealed) -> Change {
-    let keep = master.security.secret_history().await;
+fn set_secret(master: &MasterHttp, name: &str, value: Sealed) -> Change {
+    let keep = master.security.secret_history();
     let name = name.to_owned();
     let at = master.clock.now().wall;
     match keep {
-        // Without a history, use `SetSecret`: masters of the previous release cannot read
-        // `ReplaceSecret`.
         0 => Change::SetSecret { name, value, at },
         keep => Change::ReplaceSecret {
             name,

@@ -118,9 +118,6 @@ async fn feed<L: Hosted>(instance: &Instance<L>, master: &str, requests: &Reques
     loop {
         let stamp = sent.as_ref().map(|sent| sent.stamp.as_str());
         let pause = match list(master, stamp).await {
-            // A master of an earlier release responds immediately instead of waiting for a change,
-            // and sends no version stamp.
-            Ok(list) if stamp == Some(&list.stamp) && list.stamp.is_empty() => RETRY,
             Ok(list) if stamp == Some(&list.stamp) => Duration::ZERO,
             Ok(list) => {
                 sent = Sent::after(sent, &list);
@@ -170,8 +167,6 @@ pub(crate) async fn list(master: &str, after: Option<&str>) -> Result<List, Stri
     let answer = answer.map_err(|error| error.to_string())?;
     match answer.status {
         StatusCode::OK => serde_json::from_slice(&answer.body).map_err(|error| error.to_string()),
-        // Masters of earlier releases store no secrets.
-        StatusCode::NOT_FOUND => Ok(List::default()),
         status => Err(format!("{master} returned {status}")),
     }
 }

@@ -30,13 +30,10 @@ pub enum Release {
     #[default]
     #[serde(alias = "current")]
     Present,
-    /// The previous release. `previous` is an alias. Such a node runs the current code, but sends
-    /// and stores only the fields that the previous release had.
-    #[serde(alias = "previous")]
+    /// The previous release. `previous` and `oldest` are aliases. Such a node runs the current
+    /// code, but sends and stores only the fields that the previous release had.
+    #[serde(alias = "previous", alias = "oldest")]
     Former,
-    /// The oldest release whose wire format this build can write. Unlike the previous release, it
-    /// always lacks some fields of the current release.
-    Oldest,
 }
 
 /// The cluster.

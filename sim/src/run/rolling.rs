@@ -57,7 +57,6 @@ impl Run<'_> {
             None => format!("restarted: {name}"),
             Some(Release::Present) => format!("upgraded: {name}"),
             Some(Release::Former) => format!("back to the previous release: {name}"),
-            Some(Release::Oldest) => format!("back to the oldest release: {name}"),
         });
         self.world.crash(node, Death::Killed);
         if let Some(release) = rolling.release {
@@ -71,16 +70,12 @@ impl Run<'_> {
         self.plan(at, Planned::Roll(rolling));
     }
 
-    /// Restarts processes with the other release: an earlier release if they run the current one,
-    /// and vice versa.
+    /// Restarts processes with the other release: the previous release if they run the current
+    /// one, and vice versa.
     pub(super) fn random_upgrade(&mut self, nodes: Vec<NodeIndex>, lasts: Duration) {
-        let back = match self.plan.scenario.cluster.release {
-            Release::Oldest => (Release::Oldest, "goes back to the oldest release"),
-            _ => (Release::Former, "goes back to the previous release"),
-        };
         for node in &nodes {
             let (release, what) = match self.world.node(*node).format.is_present() {
-                true => back,
+                true => (Release::Former, "goes back to the previous release"),
                 false => (Release::Present, "is upgraded"),
             };
             let name = self.names(&[*node]);

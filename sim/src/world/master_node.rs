@@ -9,7 +9,7 @@ use std::time::Duration;
 use tepui_core::log::Fatal;
 use tepui_core::machine::Machine as _;
 use tepui_core::master::{Effect, Input, LISTENS_WITHIN, Notice};
-use tepui_core::message::operator::{Answer, Refusal, Request, RequestId};
+use tepui_core::message::operator::{Answer, Refusal, RequestId};
 
 /// The longest time that the encoding of a snapshot takes.
 const ENCODING_MAX: Duration = Duration::from_millis(500);
@@ -29,9 +29,6 @@ impl World {
             Delivery::NotListening { address } => Input::NotListening { address },
             Delivery::ChangeMasters { token, change } => Input::ChangeMasters { token, change },
             Delivery::Operator { id, request } => {
-                if matches!(request, Request::StartProcedure { .. }) {
-                    self.report_versions(index);
-                }
                 self.observer.on_operator_request(id, &request);
                 Input::Operator { id, request }
             }
@@ -43,20 +40,6 @@ impl World {
             other => unreachable!("a master never receives {other:?}"),
         };
         self.feed_master(index, input);
-    }
-
-    /// Tells a master the wire versions of the running masters. A real one reads them from its
-    /// connections, which simulated masters do not have.
-    fn report_versions(&mut self, index: NodeIndex) {
-        for other in self.masters().to_vec() {
-            if other != index
-                && self.node(other).is_up()
-                && let Some(id) = self.master_id(other)
-            {
-                let version = self.node(other).format.version();
-                self.feed_master(index, Input::MasterVersion { id, version });
-            }
-        }
     }
 
     fn feed_master(&mut self, index: NodeIndex, input: Input) {

@@ -11,7 +11,6 @@ use tepui_core::wire::{self, Format};
 use tepui_scenario::invariants::NEIGHBOURS;
 
 static FORMER: LazyLock<Format> = LazyLock::new(Format::former);
-static OLDEST: LazyLock<Format> = LazyLock::new(Format::oldest);
 
 impl World {
     /// Sets the release that a node runs after its next start.
@@ -19,7 +18,6 @@ impl World {
         self.nodes[node.slot()].format = match release {
             Release::Present => Format::PRESENT,
             Release::Former => FORMER.clone(),
-            Release::Oldest => OLDEST.clone(),
         };
     }
 

@@ -311,8 +311,6 @@ pub enum RefusalReason {
     Unavailable,
     /// The agent lacks resources or attributes, or the volume does not suit the request.
     Unfit,
-    /// Some nodes run a release that has no procedures. Only the driver can tell.
-    Unsupported,
 }
 
 /// A procedure about volumes, as users see it.

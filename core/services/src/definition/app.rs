@@ -168,41 +168,6 @@ impl App {
         self.id == other.id || (own.is_some() && own == theirs)
     }
 
-    /// Returns the JSON names of the settings that this app uses, and that the previous release of
-    /// Tepui cannot store. The API uses this to decide whether to reject a change.
-    #[must_use]
-    pub fn newest_settings(&self) -> Vec<&'static str> {
-        let settings = [
-            ("containers", self.pod.is_some()),
-            ("the cluster network", self.network.is_cluster()),
-            (
-                "publish, allowFrom or timeouts",
-                self.routing != Routing::default(),
-            ),
-            ("backup", self.backup.is_some()),
-            ("check", self.check.is_some()),
-            ("resourceLimits", self.limits != ResourceLimits::default()),
-            ("constraints of volumes", !self.disk_constraints.is_empty()),
-            ("the role of its group", self.has_group_role),
-            (
-                "networkNames",
-                self.ports.iter().any(|port| !port.networks.is_empty()),
-            ),
-            ("secrets", !self.secrets.is_empty()),
-            ("rollout", self.rollout != Rollout::default()),
-            ("minUptimeSeconds", self.rollout.min_uptime.is_some()),
-            ("autoscale", self.autoscale.is_some()),
-            ("tty", self.tty),
-            ("linuxInfo", self.linux != LinuxInfo::default()),
-            (
-                "ipProtocol",
-                self.health_checks.iter().any(|check| check.ipv6),
-            ),
-        ];
-        let set = settings.into_iter().filter(|(_, is_set)| *is_set);
-        set.map(|(name, _)| name).collect()
-    }
-
     /// An app with Marathon's defaults. It is invalid until it has a command or an image.
     #[must_use]
     pub fn new(id: PathId) -> App {

@@ -5,12 +5,12 @@ use alloc::vec::Vec;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Selects the release whose schema a node uses: the current release, or an earlier one in upgrade
-/// tests.
+/// Selects the release whose schema a node uses: the current release, or the previous one in
+/// upgrade tests.
 ///
-/// A node with an earlier format writes only the fields of that release, and drops all other fields
-/// when it reads. Records that are opaque to the core, such as those of a scheduler's own logic,
-/// are not changed.
+/// A node with the previous format writes only the fields of that release, and drops all other
+/// fields when it reads. Records that are opaque to the core, such as those of a scheduler's own
+/// logic, are not changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Format(Option<Arc<Former>>);
 
@@ -21,28 +21,21 @@ impl Format {
     /// The format of the previous release. Its clones share one schema.
     #[must_use]
     pub fn former() -> Format {
-        Format::of_schema(PINNED[PINNED.len() - 1])
+        Format::of_schema(PINNED)
     }
 
-    /// The format of the oldest version that this build can write. Unlike [`Format::former`], it
-    /// always differs from the current format.
-    #[must_use]
-    pub fn oldest() -> Format {
-        Format::of_schema(PINNED[0])
-    }
-
-    fn of_schema(pinned: &'static str) -> Format {
+    pub(super) fn of_schema(pinned: &'static str) -> Format {
         Format(Some(Arc::new(Former::read(pinned))))
     }
 
     /// The format of the release that writes `version`; `None` if this build cannot write it.
     #[must_use]
     pub fn of_version(version: u16) -> Option<Format> {
-        if version == super::VERSION {
-            return Some(Format::PRESENT);
+        match version {
+            super::VERSION => Some(Format::PRESENT),
+            super::PREVIOUS => Some(Format::former()),
+            _ => None,
         }
-        let mut earlier = PINNED.into_iter().map(Format::of_schema);
-        earlier.find(|format| format.version() == version)
     }
 
     /// Whether this is the format of the current release.

@@ -13,16 +13,8 @@ use alloc::format;
 use alloc::vec;
 use alloc::vec::Vec;
 
-/// The schemas of earlier versions, oldest first. The last one belongs to the previous release.
-pub(super) const PINNED: [&str; 7] = [
-    include_str!("earlier/2.txt"),
-    include_str!("earlier/3.txt"),
-    include_str!("earlier/4.txt"),
-    include_str!("earlier/5.txt"),
-    include_str!("earlier/6.txt"),
-    include_str!("earlier/7.txt"),
-    include_str!("former.txt"),
-];
+/// The schema of the previous release.
+pub(super) const PINNED: &str = include_str!("former.txt");
 
 /// The name of the enum in the pinned schema that lists the top-level types, each of which is
 /// encoded as a whole envelope.
@@ -70,7 +62,7 @@ pub(super) struct Former {
 }
 
 impl Former {
-    /// Reads one of the [`PINNED`] schemas.
+    /// Reads a schema such as [`PINNED`].
     pub(super) fn read(pinned: &'static str) -> Former {
         let (first, rest) = pinned.split_once("\n\n").expect(FITS);
         let version = first.strip_prefix("version ").expect(FITS);

@@ -6,16 +6,17 @@
 //! later, and uses the defaults of fields that the writer did not have yet.
 //!
 //! # How to change a type that is sent or stored
-//! During an upgrade, two consecutive releases run together, and each reads what the other wrote.
-//! After a rollback, the older release reads the files of the newer one.
+//! What any release has stored must open in every later one. During an upgrade, a release also runs
+//! beside the [previous](PREVIOUS) one, and each reads what the other sends. Masters refuse older
+//! nodes, so no code serves those. A downgrade may need the state from before the upgrade, so write
+//! no guards for it.
 //!
 //! 1. Append fields, with `#[serde(default)]`, and append variants. Never move, remove or retype
 //!    any. To rename one in the code, keep its old name in the schema with `#[serde(rename =
 //!    "old")]`.
 //! 2. Increase [`VERSION`], even for a type of services or jobs, and regenerate the pinned schemas
 //!    with `TEPUI_REWRITE=1 cargo test --workspace --lib schema`. The tests reject other changes.
-//!    `former.txt` is the schema of the last release: copy `schema.txt` there after each release.
-//!    If that changes its version, keep the old file in `earlier`, and list it in `former.rs`.
+//!    `former.txt` is the schema of the previous release.
 //! 3. The first release with a new variant only reads it. The next release may send or store it.
 //!    The same applies to fields of the state that the masters agree on, the registry and the list
 //!    of masters: they keep their defaults for one release, and these must be encoded as zeros (a
@@ -23,14 +24,13 @@
 //!    feature that operators must enable explicitly may use its variants and fields at once, if its
 //!    documentation requires that all masters are upgraded first.
 //!
-//! If this rule is broken, for example by skipping a release, nodes reject values that they cannot
-//! represent with [`DecodeError::Newer`]. Connections ignore such a message. A master stops at such
-//! a record of the registry, because its state would differ from that of other masters. Every node
-//! stops if its own files contain such a value.
+//! If this rule is broken, nodes reject values that they cannot represent with
+//! [`DecodeError::Newer`]. Connections ignore such a message. A master stops at such a record of
+//! the registry, because its state would differ from that of other masters. Every node stops if its
+//! own files contain such a value.
 //!
-//! [`Format::former`] makes a node of this build write and read like a node of the last release,
-//! and [`Format::of_version`] like one of any earlier version. So simulations and tests with real
-//! processes can run mixed versions.
+//! [`Format::former`] makes a node of this build write and read like a node of the previous
+//! release. So simulations and tests with real processes can run mixed versions.
 //!
 //! The encoding itself has no version. If it ever changes, the preface of connections and the
 //! marker of journal records must change with it.
@@ -56,15 +56,15 @@ use serde::de::DeserializeOwned;
 /// The version of the schema that this build writes.
 pub const VERSION: u16 = 9;
 
-/// The version that release 0.2.0 writes. Compare with such a constant, and not with [`VERSION`],
+/// The version that release 0.4.0 writes. Compare with such a constant, and not with [`VERSION`],
 /// to refuse a feature that older nodes lack: it must stay available during later upgrades.
-pub const OF_0_2: u16 = 6;
-
-/// The version that release 0.3.0 writes.
-pub const OF_0_3: u16 = 7;
-
-/// The version that release 0.4.0 writes.
 pub const OF_0_4: u16 = 8;
+
+/// The version that the previous release writes. Masters refuse nodes with a lower one.
+pub const PREVIOUS: u16 = OF_0_4;
+
+/// The name of the previous release, for messages.
+pub const PREVIOUS_RELEASE: &str = "0.4.0";
 
 /// The oldest version that this build reads. Version 1 had another encoding.
 pub const OLDEST: u16 = 2;

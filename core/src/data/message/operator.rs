@@ -242,7 +242,7 @@ pub enum Refusal {
     /// An agent did not answer in time. It is unknown whether the request took effect.
     #[error("{0}")]
     Unanswered(String),
-    /// The cluster cannot do this yet, for example because a node runs an earlier release.
+    /// The cluster cannot do this now, because it has no free record for operations.
     #[error("{0}")]
     Unsupported(String),
 }

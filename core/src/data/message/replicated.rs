@@ -169,9 +169,8 @@ pub enum ToInstance {
         /// The [cost] of the entries of all other schedulers.
         #[serde(default)]
         other_bytes: u64,
-        /// The lowest wire version among this scheduler's connected instances; 0 if the master or
-        /// any of these instances has a version below 6. At most 7 while an agent of a release
-        /// before 0.4.0 is registered.
+        /// The lowest wire version among this scheduler's connected instances and the registered
+        /// agents.
         #[serde(default)]
         oldest_version: u16,
     },

@@ -354,9 +354,7 @@ impl Election {
         } = record.term();
         let access = Access::new(record);
         self.seat = Seat::Taken { peer, access };
-        if self.members.get(peer).is_some_and(Member::reads_directives) {
-            self.link = Some(Link::new(peer, directives));
-        }
+        self.link = Some(Link::new(peer, directives));
         cx.notice(&self.name, format!("{address} {verb} term {number}"));
         let lead = ToInstance::Lead {
             ballot: cx.ballot(),

@@ -133,17 +133,4 @@ impl Elections {
     pub(in crate::master) fn take_news(&mut self) -> bool {
         core::mem::take(&mut self.has_news)
     }
-
-    /// The scheduler's name and the address of a connected instance that cannot read directives.
-    pub(in crate::master) fn earlier_instance(
-        &self,
-        is_wanted: &dyn Fn(&str) -> bool,
-    ) -> Option<(&str, &str)> {
-        let mut wanted = self.by_name.iter().filter(|(name, _)| is_wanted(name));
-        wanted.find_map(|(name, election)| {
-            let mut members = election.members().iter();
-            let (_, member) = members.find(|(_, member)| !member.reads_directives())?;
-            Some((name.as_str(), member.address()))
-        })
-    }
 }

@@ -16,24 +16,17 @@ pub(super) struct Member {
     address: String,
     /// The version of the wire format that this scheduler instance uses.
     version: u16,
-    reads_directives: bool,
     /// The number of ping intervals that have passed since this scheduler instance last sent a
     /// message.
     silent: u32,
 }
 
 impl Member {
-    pub(super) const fn new(
-        instance: u64,
-        address: String,
-        version: u16,
-        reads_directives: bool,
-    ) -> Member {
+    pub(super) const fn new(instance: u64, address: String, version: u16) -> Member {
         Member {
             instance,
             address,
             version,
-            reads_directives,
             silent: 0,
         }
     }
@@ -44,10 +37,6 @@ impl Member {
 
     pub(super) fn address(&self) -> &str {
         &self.address
-    }
-
-    pub(super) const fn reads_directives(&self) -> bool {
-        self.reads_directives
     }
 
     pub(super) const fn silent(&self) -> u32 {

@@ -269,7 +269,7 @@ impl Elections {
                 },
                 None,
             ) => {
-                let member = Member::new(instance, address, version, directives.is_some());
+                let member = Member::new(instance, address, version);
                 let directives = directives.unwrap_or_default();
                 // The procedures that the instance works for may have ended.
                 self.has_news |= !directives.evacuations.is_empty();

@@ -273,7 +273,7 @@ impl Leading {
         &self.config
     }
 
-    /// The oldest wire version among the registered agents, as far as they report it.
+    /// The oldest wire version among the registered agents.
     pub(super) fn oldest_agent_version(&self) -> u16 {
         self.agents.oldest_version()
     }

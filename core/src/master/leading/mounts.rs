@@ -199,8 +199,6 @@ impl Leading {
             Some("it is on another agent")
         } else if !row.is_open {
             Some("it is closed, for example while it is moved or restored")
-        } else if self.agents.is_outdated(&agent.id) {
-            Some("its agent runs a release before 0.4.0: upgrade it")
         } else {
             match agent.total.iter().find(is_volume) {
                 None => Some("its agent does not have it"),

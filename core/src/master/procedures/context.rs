@@ -4,7 +4,7 @@ use super::RunningProcedure;
 use super::record::{HostRecord, HostStage};
 use super::store::STORE_NAME;
 use crate::access::HostId;
-use crate::ids::{AgentId, FrameworkId, MasterId};
+use crate::ids::{AgentId, FrameworkId};
 use crate::log;
 use crate::master::elections::Elections;
 use crate::master::leading::{Effect, Leading};
@@ -37,8 +37,6 @@ pub(super) struct Context<'a> {
     pub registry: &'a Registry,
     pub log: &'a log::Node,
     pub elections: &'a Elections,
-    /// A master that runs a release without procedures, or uses the wire format of one.
-    pub earlier_master: Option<MasterId>,
     pub leading: &'a mut Leading,
     pub fx: &'a mut Outbox<Effect>,
 }
@@ -67,7 +65,7 @@ fn may_have_apps(name: &str) -> bool {
 }
 
 /// Whether `name` is an app scheduler, which can have any name in a simulation. Procedures do not
-/// depend on a user's own scheduler, which may be down or built with an earlier release.
+/// depend on a user's own scheduler, which may be down.
 pub(super) fn has_apps(name: &str, registry: &Registry) -> bool {
     let stores_apps = || {
         let entries = registry.schedulers().get(name)?.entries();

@@ -4,7 +4,6 @@ use super::Procedures;
 use super::context::Context;
 use super::requests::check_support;
 use crate::ids::MasterId;
-use crate::log::membership::MASTERS_MAX;
 use crate::log::{self, ChangeState};
 use crate::master::MasterNode;
 use crate::master::state::MasterState;
@@ -12,7 +11,6 @@ use crate::message::hosts::HostOrder;
 use crate::message::operator::Refusal;
 use crate::procedure::{ProcedureId, ProcedureView};
 use crate::time::Now;
-use crate::wire;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -47,34 +45,13 @@ impl MasterNode {
     /// [`Refusal::Unsupported`], as for the start.
     pub fn check_procedure_support(&self) -> Result<(), Refusal> {
         match &self.state {
-            MasterState::Leading(serving) => {
-                check_support(self.earlier_master(), &serving.elections, &self.registry)
-            }
+            MasterState::Leading(_) => check_support(&self.registry),
             _ => Ok(()),
         }
     }
 
-    pub(in crate::master) fn on_master_version(&mut self, id: MasterId, version: u16) {
-        if version >= wire::OF_0_4 {
-            self.earlier_masters.remove(&id);
-        } else if self.earlier_masters.len() < MASTERS_MAX || self.log.membership().contains(id) {
-            self.earlier_masters.insert(id);
-        }
-    }
-
-    /// A master that is known to run a release before 0.4.0.
-    #[must_use]
-    pub fn earlier_master(&self) -> Option<MasterId> {
-        if self.config.registry.format.version() < wire::OF_0_4 {
-            return Some(self.log.me());
-        }
-        let mut earlier = self.earlier_masters.iter().copied();
-        earlier.find(|id| self.log.membership().contains(*id))
-    }
-
     /// The procedures and their context, if this master leads.
     fn procedures_in_context(&mut self, now: Now) -> Option<(&mut Procedures, Context<'_>)> {
-        let earlier_master = self.earlier_master();
         let MasterState::Leading(serving) = &mut self.state else {
             return None;
         };
@@ -83,7 +60,6 @@ impl MasterNode {
             registry: &self.registry,
             log: &self.log,
             elections: &serving.elections,
-            earlier_master,
             leading: &mut serving.leading,
             fx: &mut self.leading_fx,
         };

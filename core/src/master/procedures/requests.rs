@@ -1,11 +1,10 @@
 //! Starts and cancels procedures. The driver has checked the permissions.
 
-use super::context::{Context, has_apps};
+use super::context::Context;
 use super::record::{HostRecord, HostStage};
 use super::store::{self, ProcedureWrite};
 use super::{Procedures, RunningProcedure, removal};
-use crate::ids::{AgentId, MasterId};
-use crate::master::elections::Elections;
+use crate::ids::AgentId;
 use crate::message::hosts::{
     AGENTS_MAX, AT_ONCE_MAX, DrainOrder, HostOrder, MOVES_MAX, RebalanceOrder, RemovalOrder,
     RemovedHost, SUBJECTS_MAX,
@@ -103,7 +102,7 @@ impl Procedures {
             );
             return Err(Refusal::Conflict(why));
         }
-        check_support(cx.earlier_master, cx.elections, cx.registry)?;
+        check_support(cx.registry)?;
         if self.running.len() >= RUNNING_MAX {
             return Err(Refusal::Busy(format!(
                 "{RUNNING_MAX} operations are running: see `tepui operations`, and try again later"
@@ -191,26 +190,13 @@ impl Procedures {
     }
 }
 
-pub(super) fn check_support(
-    earlier_master: Option<MasterId>,
-    elections: &Elections,
-    registry: &Registry,
-) -> Result<(), Refusal> {
-    let is_needed = |name: &str| has_apps(name, registry);
-    let why = if let Some(master) = earlier_master {
-        format!("master {} runs an earlier release", master.0)
-    } else if let Some((name, address)) = elections.earlier_instance(&is_needed) {
-        format!("the instance of {name} at {address} runs an earlier release")
-    } else if !store::is_available(registry) {
-        return Err(Refusal::Unsupported(format!(
-            "operations need one of the {SCHEDULERS_MAX} records for replicated schedulers: free \
-             one with `tepui forget-scheduler`"
-        )));
-    } else {
+pub(super) fn check_support(registry: &Registry) -> Result<(), Refusal> {
+    if store::is_available(registry) {
         return Ok(());
-    };
+    }
     Err(Refusal::Unsupported(format!(
-        "operations need release 0.4.0, but {why}. Upgrade it first"
+        "operations need one of the {SCHEDULERS_MAX} records for replicated schedulers: free one \
+         with `tepui forget-scheduler`"
     )))
 }
 

@@ -14,8 +14,6 @@ pub(super) struct Channel {
     directives: Directives,
     /// Whether the logic has yet to receive `directives`.
     is_new: bool,
-    /// Whether the master that has confirmed the term reads reports.
-    is_read: bool,
     /// The last report on the current connection.
     sent: SchedulerReport,
     report_at: Time,
@@ -28,13 +26,9 @@ impl Channel {
 
     /// Call this when a master confirms the term. The directives of the previous master stay until
     /// the new one replaces them, so that a failover interrupts no move.
-    pub(super) fn on_lead(&mut self, reads_reports: bool) {
-        self.is_read = reads_reports;
+    pub(super) fn on_lead(&mut self) {
         self.sent = SchedulerReport::default();
         self.report_at = Time::ZERO;
-        if !reads_reports {
-            self.on_directives(Directives::default());
-        }
     }
 
     pub(super) fn on_directives(&mut self, directives: Directives) {
@@ -53,11 +47,11 @@ impl Channel {
 
     /// When the next report needs a tick. Without directives, the ticks for pings are enough.
     pub(super) fn deadline(&self) -> Option<Time> {
-        (self.is_read && !self.directives.evacuations.is_empty()).then_some(self.report_at)
+        (!self.directives.evacuations.is_empty()).then_some(self.report_at)
     }
 
     pub(super) fn is_report_due(&self, now: Time) -> bool {
-        self.is_read && !self.is_new && self.report_at <= now
+        !self.is_new && self.report_at <= now
     }
 
     /// Returns the report if the master does not have it yet.

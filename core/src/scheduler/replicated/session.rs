@@ -166,16 +166,9 @@ impl Session {
         {
             return None;
         }
-        if let Some(ToInstance::Lead {
-            reads_claims,
-            region,
-            reads_reports,
-            ..
-        }) = &message
-        {
-            driver.claims.are_read = *reads_claims;
+        if let Some(ToInstance::Lead { region, .. }) = &message {
             self.region.clone_from(region);
-            self.channel.on_lead(*reads_reports);
+            self.channel.on_lead();
         }
         if let Some(ToInstance::Pong {
             number,

@@ -37,7 +37,7 @@ pub(super) async fn accept_all(listener: TcpListener, frames: FrameRoom, served:
         let served = served.clone();
         async move {
             match incoming {
-                Incoming::Native(Hello { kind, .. }, _) | Incoming::Version1(kind, _) => {
+                Incoming::Native(Hello { kind, .. }, _) | Incoming::TooOld(kind, _) => {
                     tracing::warn!(?kind, "refused a connection: this is an agent");
                 }
                 Incoming::Http(stream) => http::serve(stream, served).await,

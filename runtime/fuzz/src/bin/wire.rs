@@ -9,7 +9,7 @@ use tepui_core::registry::Batch;
 use tepui_core::wire::{self, Format};
 use tepui_core::{agent as agents, log, scheduler as schedulers};
 
-static FORMER: LazyLock<Format> = LazyLock::new(Format::oldest);
+static FORMER: LazyLock<Format> = LazyLock::new(Format::former);
 
 macro_rules! check {
     ($kind:expr, $envelope:expr, { $($number:literal: $type:ty,)* }) => {

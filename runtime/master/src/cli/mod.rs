@@ -19,7 +19,6 @@ mod whitelist;
 
 use crate::http;
 use crate::node::MasterPorts;
-use crate::version_1::OldCallers;
 use clap::Args;
 use disk::Disk;
 pub use disk::records;
@@ -186,7 +185,7 @@ pub struct Flags {
     )]
     pub(crate) certificate_lifetime: Duration,
     /// How many previous values of each secret are kept, so that an app can roll back to the value
-    /// that worked. Use the same value on all of them.
+    /// that worked. Use the same value on all masters.
     #[arg(long = "secret_history", env = "TEPUI_SECRET_HISTORY", default_value_t = 5,
           value_parser = crate::secrets::history_length)]
     pub(crate) secret_history: u8,
@@ -320,12 +319,6 @@ impl Flags {
             address: self.address()?,
             cluster: ClusterIdentity::default(),
         })
-    }
-
-    fn old_callers(&self) -> Result<Arc<OldCallers>, Failure> {
-        let members = self.members()?.into_iter();
-        let masters = members.map(|member| (MasterId(member.id), member.address));
-        Ok(OldCallers::new(MasterId(self.id), masters.collect()))
     }
 
     fn marks(&self, rng: &Rng) -> Marks {

@@ -204,7 +204,7 @@ fn peers(
         cluster: ports.cluster.clone(),
         newest: NewestLinks::default(),
         own: Runtime::current(),
-        old_callers: flags.old_callers()?,
+        old_nodes: Arc::default(),
         guard: peer_guard(ports, manager),
     })
 }
@@ -311,7 +311,7 @@ async fn accept_all(
         async move {
             match incoming {
                 Incoming::Native(hello, stream) => peers.serve(hello, peer, stream).await,
-                Incoming::Version1(kind, from) => peers.old_callers.refuse(kind, from).await,
+                Incoming::TooOld(kind, stream) => peers.old_nodes.refuse(kind, stream).await,
                 Incoming::Http(stream) => translator.serve(stream, served).await,
             }
         }

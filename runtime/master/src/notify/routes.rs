@@ -13,7 +13,6 @@ use std::time::Duration;
 use tepui_api::faults::meanings;
 use tepui_api::faults::notes::UNCHECKED;
 use tepui_api::time::{Moment, span};
-use tepui_core::master::MasterNode;
 use tepui_core::message::operator::Refusal;
 use tepui_http::notify::Note;
 use tepui_http::server::Routes;
@@ -123,20 +122,6 @@ async fn set(
 ) -> Answered {
     let request: Request = read(&master, &head, body).await?;
     let done = describe(&request).map_err(IntoAnswer::into_answer)?;
-    // A leader of an earlier release would send nothing.
-    if matches!(request, Request::Add { .. } | Request::Ping { .. })
-        && let Some(id) = master
-            .node
-            .inspect(MasterNode::earlier_master)
-            .await
-            .flatten()
-    {
-        let why = format!(
-            "Master {} runs an earlier release. Upgrade all masters first.",
-            id.0
-        );
-        return Err(Refusal::Conflict(why).into_answer());
-    }
     let now = master.clock.now();
     let changed = match &request {
         Request::Add { name, .. } | Request::Remove(name) => Some(name.clone()),

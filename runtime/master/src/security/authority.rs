@@ -167,19 +167,9 @@ fn add(access: &Access, new: &Authority, cross: Option<&[u8]>, key: &ClusterKey)
     Change::AddAuthority(new.record(number, sealed, cross))
 }
 
-async fn wanted(call: &SecurityRequest) -> Outcome<Authority> {
+fn wanted(call: &SecurityRequest) -> Outcome<Authority> {
     let own = call.read::<api::NewAuthority>()?.own;
-    let new = directory::new_authority(own.as_ref()).map_err(invalid)?;
-    // Release 0.2.0 accepted a file with parents and ignored them, so do the same while one of its
-    // nodes may be running.
-    let what = "Storing the certificates above the CA";
-    if !new.parents().is_empty()
-        && let Err(why) = call.master.security.require_upgraded(what).await
-    {
-        tracing::warn!("{why} They are left out.");
-        return Authority::from_der(new.certificate(), &new.key().to_der()).map_err(invalid);
-    }
-    Ok(new)
+    directory::new_authority(own.as_ref()).map_err(invalid)
 }
 
 /// Starts to secure the cluster. A repeated call only issues another token, because the first
@@ -195,7 +185,7 @@ pub(super) async fn enable(call: &SecurityRequest) -> Outcome<Issued> {
         }
         Mode::Securing => (pin(access)?, Vec::new()),
         Mode::Open => {
-            let new = wanted(call).await?;
+            let new = wanted(call)?;
             let add = add(access, &new, None, &manager.key_in_use().await?);
             (new.pin(), vec![add, Change::SetMode(Mode::Securing)])
         }
@@ -264,7 +254,7 @@ pub(super) async fn rotate(call: &SecurityRequest) -> Outcome {
     let manager = &call.master.security;
     let access = &call.access;
     let previous = signer(manager, access)?;
-    let new = wanted(call).await?;
+    let new = wanted(call)?;
     let is_same = |one: &access::Authority| Pin::of(&one.certificate.0) == Some(new.pin());
     if access.authorities.iter().any(is_same) {
         let why = "The cluster has or had a CA with this key: use a new key.";

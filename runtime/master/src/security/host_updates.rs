@@ -189,9 +189,6 @@ pub(super) async fn update(call: &SecurityRequest) -> Outcome<Joined> {
     let name = hosts::name_of(id, after.master);
     let identity = hosts::issue(call, &name, &key, &after.names).await?;
     if !changes.is_empty() {
-        // Report this as temporary: the master that does not answer may be the one that is moving.
-        let upgraded = manager.require_upgraded("A change of a host").await;
-        upgraded.map_err(|why| Refusal::Busy(why.to_string()))?;
         let done = format!("Updated {}", hosts::describe(id, &after));
         call.change(changes, &done).await?;
         call.caller.record(&done);

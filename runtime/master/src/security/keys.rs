@@ -11,10 +11,8 @@ use std::time::Duration;
 use tepui_core::access::{Access, Change, HostId, Mode};
 use tepui_core::message::operator::Refusal;
 use tepui_core::model::MasterInfo;
-use tepui_core::wire;
 use tepui_http::Link;
 use tepui_http::secure::{self, Expect, Name};
-use tepui_process::format;
 use tepui_security::api::{self, Keys};
 use tepui_security::directory::Directory;
 use tepui_security::seal::ClusterKey;
@@ -84,10 +82,6 @@ impl Keyring {
 
     /// Stores keys durably.
     pub(super) async fn store(&self, Keys { keys }: Keys) -> Result<(), Refusal> {
-        if format::get().version() < wire::OF_0_3 {
-            let why = "This master uses the wire format of an earlier release.";
-            return Err(Refusal::NotFound(why.into()));
-        }
         let directory = self.directory.clone();
         let add = move |text: &String| {
             let key = ClusterKey::read(text).ok_or("A cluster key is invalid.")?;
@@ -152,31 +146,6 @@ impl AccessManager {
         Ok(all.join_all().await)
     }
 
-    /// Before the first change of [`Access`], checks that all masters run a release that can read
-    /// such changes. Later changes need no check, because a master of an earlier release can no
-    /// longer follow the log after the first one.
-    pub(super) async fn check_releases(&self) -> Result<(), Refusal> {
-        if self.access().revision > 0 {
-            return Ok(());
-        }
-        self.keyring
-            .store(Keys::default())
-            .await
-            .map_err(|why| Refusal::Conflict(format!("{why} Upgrade all masters first.")))?;
-        for (master, status) in self.post_to_others(api::KEYS, &Keys::default()).await? {
-            let why = match status {
-                Some(StatusCode::OK) => continue,
-                Some(_) => "runs an earlier release, which cannot store this. Upgrade all masters",
-                None => "does not answer, and may run an earlier release. Start or remove it",
-            };
-            let id = master.id.0;
-            let address = master.address;
-            let why = format!("Master {id} at {address} {why} first.");
-            return Err(Refusal::Conflict(why));
-        }
-        Ok(())
-    }
-
     /// Generates a key, stores it on a majority of the masters, and uses it instead of `former`.
     /// `more` returns further changes to store atomically with it.
     pub(super) async fn replace_key(
@@ -185,17 +154,6 @@ impl AccessManager {
         more: impl FnOnce(&ClusterKey) -> Vec<Change>,
     ) -> Result<(), Refusal> {
         let mut next = self.keyring.next.lock().await;
-        self.check_releases().await?;
-        // Refuse to create the first key while an agent of an earlier release is connected. That
-        // key is created for the first secret or the CA, and such an agent supports neither.
-        if former.is_none()
-            && let Some(ip) = self.parts.connections.outdated_agent()
-        {
-            return Err(Refusal::Conflict(format!(
-                "An agent at {ip} runs an earlier release, which cannot use this. Upgrade all \
-                 agents first: `tepui agents` shows their versions."
-            )));
-        }
         if self.access().key != former {
             let why = "The cluster key has changed meanwhile. Try again.";
             return Err(Refusal::Busy(why.into()));

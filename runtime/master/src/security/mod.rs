@@ -10,7 +10,6 @@ mod hosts;
 mod keys;
 mod lockout;
 pub(crate) mod networks;
-mod releases;
 mod revocations;
 mod routes;
 mod tokens;
@@ -106,6 +105,12 @@ fn ending() -> Refusal {
 }
 
 impl AccessManager {
+    /// How many previous values of a secret to keep.
+    #[must_use]
+    pub fn secret_history(&self) -> u8 {
+        self.parts.secret_history
+    }
+
     /// Creates the manager. The caller must also spawn [`perform_duties`].
     #[must_use]
     pub fn new(parts: AccessManagerParts) -> AccessManager {
@@ -151,14 +156,12 @@ impl AccessManager {
     /// Stores all of `changes`, or none. Afterwards [`AccessManager::access`] shows them.
     ///
     /// # Errors
-    /// If this master does not lead, the state rejects a change, no administrator could
-    /// authenticate afterwards, or a master may be of a release that could not read a change.
+    /// If this master does not lead, the state rejects a change, or no administrator could
+    /// authenticate afterwards.
     pub async fn change(&self, changes: Vec<Change>) -> Result<(), Refusal> {
         if changes.is_empty() {
             return Ok(());
         }
-        self.check_releases().await?;
-        self.check_verbs(&changes).await?;
         if !lockout::may_remove_credential(&self.access(), &changes) {
             return self.store(changes).await;
         }

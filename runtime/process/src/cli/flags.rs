@@ -184,9 +184,9 @@ impl WireVersion {
 fn wire_format(text: &str) -> Result<Format, String> {
     let format = text.parse().ok().and_then(Format::of_version);
     format.ok_or_else(|| {
-        let oldest = Format::oldest().version();
+        let previous = wire::PREVIOUS;
         let present = wire::VERSION;
-        format!("'{text}' must be a version from {oldest} to {present}")
+        format!("'{text}' must be the version {previous} or {present}")
     })
 }
 

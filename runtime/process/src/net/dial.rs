@@ -88,7 +88,7 @@ async fn reach(target: &Target, kind: Kind) -> io::Result<Wire> {
 /// Both halves of a connected stream.
 #[must_use]
 pub fn halves(stream: Wire, room: FrameRoom) -> Stream {
-    FrameReader::new(stream, room).split()
+    FrameReader::new(stream, room).of_master().split()
 }
 
 /// Opens a connection for a state machine, and serves it in a tokio task of its own. That task ends
@@ -132,7 +132,9 @@ where
                     () = security::identified(), if is_nameless => None,
                 };
                 match ended {
-                    Some(Conversation::Broken(error @ FrameError::Refused(_))) => {
+                    Some(Conversation::Broken(
+                        error @ (FrameError::Refused(_) | FrameError::OldMaster),
+                    )) => {
                         refusal::warn(&target.to_string(), &error.to_string());
                     }
                     Some(Conversation::Broken(error)) => {

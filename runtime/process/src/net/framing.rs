@@ -10,7 +10,6 @@ use crate::format;
 use serde::Serialize;
 use std::io;
 use std::time::Duration;
-use tepui_core::ids::MasterId;
 use tepui_core::message::hello::{Hello, Kind};
 use tepui_core::wire::{self, DecodeError};
 use thiserror::Error;
@@ -59,6 +58,13 @@ pub enum FrameError {
     /// The peer's hello is in version 1 of the wire format.
     #[error("the peer uses version 1 of the wire format")]
     Version1(Kind),
+    /// The master that this node has connected to is older than the previous release.
+    #[error(
+        "it runs a release before {release}, which cannot run beside this node. Install Tepui \
+         {release} or this node's release on the masters, and keep their --work_dir",
+        release = wire::PREVIOUS_RELEASE
+    )]
+    OldMaster,
     /// No hello arrived in time.
     #[error("no greeting arrived within {} s", HELLO_TIMEOUT.as_secs())]
     Silent,
@@ -102,20 +108,6 @@ pub fn opening(hello: impl Into<Hello>) -> Vec<u8> {
     bytes
 }
 
-/// The first bytes to send to a master that uses version 1 of the wire format, so that it logs a
-/// version mismatch with the master `me`: a hello of version 1, followed by a frame of the current
-/// version.
-#[must_use]
-pub fn opening_of_version_1(me: MasterId) -> Vec<u8> {
-    // The hello of version 1 consisted only of the kind, whose encoding has not changed.
-    let mut hello = wire::encode(&Kind::Master(me));
-    hello[..2].copy_from_slice(&version_1::VERSION);
-    let header = [hello.len() as u32, crc32fast::hash(&hello)].map(u32::to_le_bytes);
-    let mut bytes = [&PREFACE, header.as_flattened(), &hello].concat();
-    encode_frame(&(), &mut bytes).expect("an empty frame is below the limit");
-    bytes
-}
-
 /// Decodes the first envelope of a connection.
 pub(super) fn decode_hello(envelope: &[u8]) -> Result<Hello, FrameError> {
     let Some(kind) = envelope.strip_prefix(&version_1::VERSION) else {
@@ -129,6 +121,7 @@ pub(super) fn decode_hello(envelope: &[u8]) -> Result<Hello, FrameError> {
 mod tests {
     use super::*;
     use crate::net::{FrameReader, FrameRoom};
+    use tepui_core::ids::MasterId;
 
     fn frames() -> Vec<u8> {
         let mut bytes = opening(Kind::Master(MasterId(7)));

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tepui_core::ids::Peer;
+use tepui_core::wire;
 use tepui_http::secure::{self, Protocol};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -29,8 +30,8 @@ pub enum Incoming {
     /// A connection in Tepui's native protocol, with the hello that it has sent. The reader's
     /// `arrival()` returns the connection's addresses and TLS state.
     Native(Hello, FrameReader<Wire>),
-    /// A node with version 1 of the wire format, and its address. The connection is already closed.
-    Version1(Kind, SocketAddr),
+    /// A node that is older than the previous release. Refuse it.
+    TooOld(Kind, FrameReader<Wire>),
     /// Any other connection, which is treated as HTTP.
     Http(Wire),
 }
@@ -115,9 +116,6 @@ where
                 tepui_spawn::spawn(async move {
                     match introduce(stream, room).await {
                         Ok(incoming) => serve(incoming).await,
-                        Err(FrameError::Version1(kind)) => {
-                            serve(Incoming::Version1(kind, from)).await;
-                        }
                         Err(error) => tracing::debug!(%from, %error, "refused a connection"),
                     }
                 });
@@ -152,7 +150,13 @@ async fn introduce(stream: TcpStream, room: FrameRoom) -> Result<Incoming, Frame
         reader.refuse(PLAIN_REFUSED).await;
         return Err(FrameError::Refused(PLAIN_REFUSED.into()));
     }
-    let hello = reader.hello().await?;
+    let hello = match reader.hello().await {
+        Ok(hello) if reader.version() >= wire::PREVIOUS => hello,
+        Ok(Hello { kind, .. }) | Err(FrameError::Version1(kind)) => {
+            return Ok(Incoming::TooOld(kind, reader));
+        }
+        Err(error) => return Err(error),
+    };
     TcpTimeouts::of(hello.kind).apply(reader.stream().tcp())?;
     Ok(Incoming::Native(hello, reader))
 }

@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_core::wire::DecodeError;
+use tepui_core::wire::{DecodeError, PREVIOUS};
 use tepui_http::secure::{Arrival, Wire};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -77,6 +77,7 @@ pub struct FrameReader<R> {
     /// Whether a message was ignored, which is logged only once.
     ignored: bool,
     version: u16,
+    is_from_master: bool,
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
@@ -98,7 +99,15 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             timeout,
             ignored: false,
             version: 0,
+            is_from_master: false,
         }
+    }
+
+    /// For a connection that this node has opened to a master, which sends no hello: makes a
+    /// message from before the previous release an error.
+    pub(super) fn of_master(mut self) -> FrameReader<R> {
+        self.is_from_master = true;
+        self
     }
 
     /// The underlying stream.
@@ -129,9 +138,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             let envelope = self.envelope(HELLO_BYTES_MAX).await?;
             let envelope = envelope.ok_or(FrameError::Cut)?;
             let hello = decode_hello(envelope);
-            self.version = envelope
-                .first_chunk()
-                .map_or(0, |bytes| u16::from_le_bytes(*bytes));
+            self.version = version_of(envelope);
             hello
         };
         tokio::time::timeout(HELLO_TIMEOUT, opening)
@@ -145,10 +152,14 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// # Errors
     /// When the connection breaks, the data is invalid, or a frame does not arrive in time.
     pub async fn next<T: DeserializeOwned>(&mut self) -> Result<Option<T>, FrameError> {
+        let is_from_master = self.is_from_master;
         loop {
             let Some(envelope) = self.envelope(FRAME_BYTES_MAX).await? else {
                 return Ok(None);
             };
+            if is_from_master && version_of(envelope) < PREVIOUS {
+                return Err(FrameError::OldMaster);
+            }
             match format::get().decode(envelope) {
                 Err(error @ DecodeError::Newer { .. }) => {
                     if !std::mem::replace(&mut self.ignored, true) {
@@ -272,6 +283,11 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 }
 
+fn version_of(envelope: &[u8]) -> u16 {
+    let bytes = envelope.first_chunk();
+    bytes.map_or(0, |bytes| u16::from_le_bytes(*bytes))
+}
+
 impl FrameReader<Wire> {
     /// The addresses and the TLS state of the connection.
     pub fn arrival(&self) -> &Arrival {
@@ -307,6 +323,7 @@ impl FrameReader<Wire> {
             timeout: self.timeout,
             ignored: self.ignored,
             version: self.version,
+            is_from_master: self.is_from_master,
         };
         super::connection::Stream { reader, writer }
     }
@@ -324,6 +341,22 @@ mod tests {
         let mut bytes = Vec::new();
         encode_frame(&vec![7_u8; length], &mut bytes).unwrap();
         bytes
+    }
+
+    #[tokio::test]
+    async fn only_a_master_must_be_as_new_as_the_previous_release() {
+        for version in [PREVIOUS - 1, PREVIOUS] {
+            let mut envelope = wire::encode(&7_u8);
+            envelope[..2].copy_from_slice(&version.to_le_bytes());
+            let header = [envelope.len() as u32, crc32fast::hash(&envelope)].map(u32::to_le_bytes);
+            let bytes = [header.as_flattened(), &envelope].concat();
+            let reader = || FrameReader::new(&bytes[..], FrameRoom::default());
+            // An executor keeps its release for as long as its task runs.
+            assert_eq!(reader().next::<u8>().await.unwrap(), Some(7));
+            let read = reader().of_master().next::<u8>().await;
+            let is_refused = matches!(read, Err(FrameError::OldMaster));
+            assert_eq!(is_refused, version < PREVIOUS, "{read:?}");
+        }
     }
 
     #[tokio::test]

@@ -2,8 +2,7 @@
 //! the node's log.
 //!
 //! A refusal takes the place of a frame: `MARK: u32 LE | length: u32 LE | text`. So it needs no
-//! message type in any state machine. Earlier releases take it for an oversized frame, and close
-//! the connection.
+//! message type in any state machine.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;

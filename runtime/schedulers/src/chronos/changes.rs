@@ -16,9 +16,8 @@ use tepui_api::schedulers::ChangeReport;
 use tepui_core::access::{Action, Object};
 use tepui_core::ids::TaskId;
 use tepui_core::time::Wall;
-use tepui_core::wire;
 use tepui_formats::chronos::read;
-use tepui_jobs::{Done, Job, JobName, OnPreempted, Orphans, Post, Request, Trigger, format_utc};
+use tepui_jobs::{Done, Job, JobName, Orphans, Post, Request, format_utc};
 
 /// The maximum number of jobs in one request. It is limited because the scheduler is blocked while
 /// it stores them.
@@ -44,7 +43,6 @@ pub async fn answer(
         Change::Check => {
             let post = one(api, body, &hints).await?;
             post.job.validate()?;
-            check_newest_settings(api, [&*post.job])?;
             // Hints reveal which secrets exist, so they require the permission to view those
             // secrets.
             let sees = |name| api.caller.may(Action::ViewSecrets, &Object::secret(name));
@@ -88,7 +86,6 @@ pub async fn answer(
         },
     };
     if let Request::Post(posts) = &request {
-        check_newest_settings(api, posts.iter().map(|post| &*post.job))?;
         check_secrets(api, posts, &hints).await?;
     }
     api.check(&request).await?;
@@ -112,59 +109,7 @@ pub async fn answer(
     Ok(answer)
 }
 
-/// Whether a master or a scheduler instance runs release 0.2.0 or an earlier one.
-pub fn has_nodes_before_0_3(api: &Api) -> bool {
-    api.instance.status().has_nodes_before(wire::OF_0_3)
-}
-
-/// Names a setting of the job that release 0.2.0 would ignore, and would drop with the next change.
-fn newest_setting(job: &Job) -> Option<&'static str> {
-    // `tepui run -- COMMAND` posts such a job, and must keep working during an upgrade.
-    let is_one_off = job.trigger == Trigger::Manual && job.retries == 0;
-    if job.network_group.is_some() {
-        Some("a networkGroup")
-    } else if !job.secrets.file_access.is_empty() {
-        Some("an owner or a mode of a secret file")
-    } else if job.revocable {
-        Some("revocable resources")
-    } else if job.on_preempted != OnPreempted::default() && !is_one_off {
-        Some("onPreempted")
-    } else {
-        None
-    }
-}
-
-/// Refuses the settings that an earlier release would ignore, while a node runs that release.
-pub fn check_newest_settings<'a>(
-    api: &Api,
-    jobs: impl IntoIterator<Item = &'a Job>,
-) -> Result<(), Refusal> {
-    if !api.instance.status().has_nodes_before(wire::OF_0_4) {
-        return Ok(());
-    }
-    for job in jobs {
-        let setting = if !job.mounts().is_empty() {
-            "named volumes"
-        } else if job.container.iter().any(|own| !own.options.is_empty()) {
-            "options of its container, such as workdir"
-        } else if let Some(setting) = newest_setting(job)
-            && has_nodes_before_0_3(api)
-        {
-            setting
-        } else {
-            continue;
-        };
-        return Err(Refusal::from(format!(
-            "job '{}' cannot have {setting} until all masters, agents and instances of \
-             `tepui cron` are upgraded, because an earlier release would ignore it",
-            job.name
-        )));
-    }
-    Ok(())
-}
-
-/// Warns about missing secrets. Also refuses to add secrets to a job while a master or scheduler
-/// instance runs an earlier release, which would drop them.
+/// Warns about missing secrets.
 async fn check_secrets(api: &Api, posts: &[Post], hints: &Hints) -> Result<(), Refusal> {
     let jobs: Vec<_> = posts
         .iter()
@@ -175,25 +120,13 @@ async fn check_secrets(api: &Api, posts: &[Post], hints: &Hints) -> Result<(), R
         return Ok(());
     }
     let hints = hints.clone();
-    let first_new = api.instance.read(move |all, _| {
+    let warn = api.instance.read(move |all, _| {
         let missing = |job: &Arc<Job>| all.secrets().hint(job.name.as_str(), &job.secrets);
         jobs.iter()
             .filter_map(missing)
             .for_each(|hint| hints.add(&hint));
-        // Find the first job that has no stored secrets yet. Only such a job may be refused below:
-        // a job that already has secrets can still be updated.
-        let stored = |job: &Job| all.job(job.name.as_str());
-        let is_new = |job: &Arc<Job>| stored(job).is_none_or(|one| one.job().secrets.is_empty());
-        jobs.into_iter().find(is_new)
     });
-    match first_new.await? {
-        Some(job) if api.instance.status().has_nodes_before(wire::OF_0_2) => Err(format!(
-            "job '{}' cannot have secrets until the masters and all instances of `tepui cron` are \
-             upgraded, because an earlier release would drop them",
-            job.name
-        ))?,
-        _ => Ok(()),
-    }
+    Ok(warn.await?)
 }
 
 pub(crate) fn parse(body: &[u8]) -> Result<Value, String> {

@@ -538,34 +538,6 @@ async fn a_network_group_requires_the_permission_for_its_whole_top_level_group()
 }
 
 #[tokio::test]
-async fn a_network_group_and_a_file_mode_are_refused_while_an_earlier_release_runs() {
-    let (instance, owner) = Instance::<Jobs>::new("here:4400".into());
-    owner.update(|status| {
-        status.leader = crate::instance::Leader::This { term: 1 };
-        status.oldest_version = Some(6);
-    });
-    let router = start(&instance, Settings::default());
-    let client = Client(router.layer(axum::Extension(Caller::of(Identity::open()))));
-    let file = json!({ "path": "key", "secret": "shop/key", "mode": "0440" });
-    let grouped = json!({ "name": "a", "command": "x", "networkGroup": "/shop" });
-    let with_mode = json!({ "name": "a", "command": "x", "volumes": [file] });
-    let mount = json!({ "volume": "/shop/data", "path": "/data" });
-    let mounting = json!({ "name": "a", "command": "x", "volumes": [mount] });
-    for (job, setting) in [
-        (grouped, "networkGroup"),
-        (with_mode, "a mode"),
-        (mounting, "named volumes"),
-    ] {
-        for line in ["POST /scheduler/iso8601", "POST /scheduler/check"] {
-            let (status, text) = client.send(line, &job.to_string()).await;
-            assert_eq!(status, 400, "{text}");
-            assert!(text.contains(setting), "{text}");
-            assert!(text.contains("are upgraded"), "{text}");
-        }
-    }
-}
-
-#[tokio::test]
 async fn a_named_volume_requires_the_permission_for_its_group_or_an_app_that_mounts_it() {
     use tepui_core::access::{Rights, Verb};
     use tepui_core::model::{AppMount, VolumeDirectory};

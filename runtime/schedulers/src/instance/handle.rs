@@ -90,8 +90,8 @@ pub struct Status {
 }
 
 impl Status {
-    /// Whether the leading master or another instance of this scheduler writes a wire version
-    /// below `version`, such as [`tepui_core::wire::OF_0_3`].
+    /// Whether the leading master, an agent or another instance of this scheduler writes a wire
+    /// version below `version`. Use it to refuse a feature that the previous release lacks.
     #[must_use]
     pub fn has_nodes_before(&self, version: u16) -> bool {
         self.oldest_version.is_some_and(|oldest| oldest < version)

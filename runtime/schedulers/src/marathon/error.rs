@@ -134,7 +134,6 @@ impl From<tepui_services::Error> for Error {
                     RefusalReason::Unavailable => (StatusCode::CONFLICT, "unavailable"),
                     RefusalReason::Ambiguous => (StatusCode::UNPROCESSABLE_ENTITY, "ambiguous"),
                     RefusalReason::Unfit => (StatusCode::UNPROCESSABLE_ENTITY, "unfit"),
-                    RefusalReason::Unsupported => (StatusCode::UNPROCESSABLE_ENTITY, "unsupported"),
                 };
                 let body = json!({ "message": message, "reason": reason });
                 Error { status, body }

@@ -13,7 +13,6 @@ const AGENT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum response size, enough for a few thousand executors. An agent with a longer response
 /// counts as not measured.
 const ANSWER_BYTES_MAX: usize = 4 << 20;
-/// Agents of earlier releases ignore the parameter, and send all statistics.
 const PATH: &str = "/monitor/statistics?brief=true";
 
 /// One entry of an agent's `/monitor/statistics`. The entry of a pod covers all containers of that

@@ -299,7 +299,7 @@ async fn measure(
     measurements
 }
 
-/// Returns `views` with their agent's response, which is absent for agents of earlier releases.
+/// Returns `views` with their agent's response, if it sends one.
 async fn ask(address: String, views: Vec<VolumeView>) -> (Vec<VolumeView>, Option<Answer>) {
     let answer = Expect::Agent.get_start(&address, "/volumes", ANSWER_BYTES_MAX);
     let Ok(Ok(answer)) = timeout(AGENT_TIMEOUT, answer).await else {

@@ -1,5 +1,4 @@
-//! A cluster that is upgraded process by process, while tasks run. It starts with the oldest wire
-//! format, because the previous release may use the current one.
+//! A cluster that is upgraded process by process, while tasks run.
 
 use crate::masters::cluster::{Masters, has_weight};
 use crate::support::{Running, journal_of, tepui, until};
@@ -7,12 +6,12 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use tepui_core::journal;
-use tepui_core::wire::{Format, VERSION};
+use tepui_core::wire::{PREVIOUS, VERSION};
 
 const ALL: [usize; 3] = [1, 2, 3];
 
 impl Masters {
-    /// Starts a master as the current release or, if `previous` is set, as an earlier release.
+    /// Starts a master as the current release or, if `previous` is set, as the previous one.
     /// Waits until it is a voter.
     fn start_master(&mut self, id: usize, previous: bool) {
         self.0.master_flags = flags(previous);
@@ -66,8 +65,7 @@ impl Masters {
 }
 
 fn flags(previous: bool) -> Vec<String> {
-    let version = Format::oldest().version();
-    let flag = previous.then(|| format!("--wire_version={version}"));
+    let flag = previous.then(|| format!("--wire_version={PREVIOUS}"));
     flag.into_iter().collect()
 }
 
@@ -113,8 +111,7 @@ fn a_cluster_is_upgraded_and_goes_back_while_its_tasks_run() {
             .count()
     };
     until("both tasks run", || (begun() == 2).then_some(()));
-    let previous = Format::oldest().version();
-    assert_eq!(versions(&cluster.work_dir(1)), [previous].into());
+    assert_eq!(versions(&cluster.work_dir(1)), [PREVIOUS].into());
 
     ALL.iter().for_each(|id| cluster.replace_master(*id, false));
     cluster.set_weight("upgraded");

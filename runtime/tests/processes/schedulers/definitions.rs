@@ -5,7 +5,7 @@ use super::pages::{file, run, says};
 use crate::support::cluster::Cluster;
 use crate::support::needs::is_root;
 use crate::support::until;
-use serde_json::{Value, json};
+use serde_json::json;
 
 fn find_schedulers(site: &Cluster) {
     for path in ["/tepui/v1/apps", "/tepui/v1/jobs"] {
@@ -78,41 +78,6 @@ fn run_reads_a_file_from_windows_and_prints_the_hints() {
         let (code, _, errors) = run(&site, &["run", path.to_str().unwrap(), "--no-wait"]);
         assert_eq!(code, 0, "{errors}");
         assert!(hints.iter().all(|hint| errors.contains(hint)), "{errors}");
-    }
-}
-
-#[test]
-fn settings_that_the_previous_release_drops_are_refused_during_the_upgrade() {
-    for (flags, is_upgraded) in [(&["--wire_version=5"][..], false), (&[], true)] {
-        let site = Cluster::with_masters(1, flags);
-        let _schedulers = [site.service(&[]), site.cron(&[])];
-        find_schedulers(&site);
-        let secrets = json!({ "s": { "source": "db" } });
-        let app = json!({ "id": "/a", "cmd": "true", "instances": 0, "secrets": secrets });
-        let job = json!({
-            "name": "a", "command": "true", "schedule": "R/2999-01-01T00:00:00Z/P1D",
-            "secrets": secrets, "environmentVariables": [{ "name": "A", "secret": "s" }],
-        });
-        for one in [app, job] {
-            let (status, _, errors) = run(&site, &["run", &file(&site, &one)]);
-            let is_refused = errors.contains("cannot have secrets until");
-            assert!(
-                (status == 0, is_refused) == (is_upgraded, !is_upgraded),
-                "{errors}"
-            );
-        }
-        let post = |id: &str, tty: bool| {
-            let app = json!({ "id": id, "cmd": "true", "instances": 0, "tty": tty });
-            run(&site, &["run", &file(&site, &app)])
-        };
-        assert_eq!(post("/plain", false).0, 0);
-        let (status, _, errors) = post("/terminal", true);
-        assert_eq!(status == 0, is_upgraded, "{errors}");
-        assert_eq!(
-            errors.contains("cannot have tty until"),
-            !is_upgraded,
-            "{errors}"
-        );
     }
 }
 
@@ -217,63 +182,6 @@ fn the_preview_of_a_job_uses_the_defaults_of_its_scheduler() {
     says(&site, &["run", &file(&site, &larger)]);
     let preview = says(&site, &["run", &file(&site, &plain), "--dry-run"]);
     assert!(preview.contains("cpus from 0.5 to 0.1"), "{preview}");
-}
-
-#[test]
-fn a_backup_and_a_further_volume_are_refused_during_the_upgrade() {
-    let site = Cluster::with_masters(1, &["--wire_version=5"]);
-    let _schedulers = [site.service(&["--mesos_role=apps"]), site.cron(&[])];
-    find_schedulers(&site);
-    let data = json!({ "path": "data", "size": 1 });
-    let plain = json!({ "id": "/a", "cmd": "true", "instances": 0, "volumes": [data] });
-    says(&site, &["run", &file(&site, &plain)]);
-    for (key, value) in [
-        ("backup", json!("daily")),
-        ("volumes", json!([data, { "path": "more", "size": 1 }])),
-    ] {
-        let mut definition = plain.clone();
-        definition[key] = value;
-        let (code, _, errors) = run(&site, &["run", &file(&site, &definition), "--yes"]);
-        assert!(code == 1 && errors.contains("are upgraded"), "{errors}");
-    }
-}
-
-#[test]
-fn options_are_refused_until_the_last_agent_is_upgraded() {
-    let mut site = Cluster::start(1, 1);
-    let service = site.service(&["--defaults=0.4", "--mesos_role=apps"]);
-    let cron = site.cron(&["--defaults=0.4"]);
-    find_schedulers(&site);
-    let app = |key: &str, value: Value| json!({ "image": "nginx", "instances": 0, key: value });
-    let with_options = app("workdir", json!("/srv"));
-    let preview = |app: &Value| service.api.put("/v2/apps/web?dryRun=true", app);
-    let until_status = |wanted: u16| {
-        until("the scheduler learns the agents' releases", || {
-            (preview(&with_options).status / 100 == wanted / 100).then_some(())
-        });
-    };
-    until_status(200);
-
-    let resources = "--resources=cpus:1;mem:64;disk:64";
-    site.add_agent(&[resources, "--wire_version=7"]);
-    until_status(422);
-    let with_volume = app("volumes", json!([{ "path": "/data", "size": 1 }]));
-    for refused in [with_volume, app("port", json!(80))] {
-        let text = preview(&refused).expect(422).text();
-        assert!(text.contains("until all masters, agents and"), "{text}");
-    }
-    assert!(preview(&app("cmd", json!("true"))).status < 300);
-    let work = json!({ "name": "a", "image": "nginx", "command": "true", "workdir": "/srv" });
-    for path in ["/scheduler/queue?dryRun=true", "/scheduler/check"] {
-        until("the scheduler of jobs refuses the option", || {
-            let text = cron.api.post(path, &work).text();
-            text.contains("until all masters, agents and").then_some(())
-        });
-    }
-
-    site.agents[1].kill();
-    site.start_agent(1, &[resources]);
-    until_status(200);
 }
 
 #[test]

@@ -173,21 +173,6 @@ fn another_teams_secret_is_neither_missing_nor_usable() {
 }
 
 #[test]
-fn new_verbs_wait_until_all_nodes_are_upgraded() {
-    let mut cluster = SecureCluster::start(&[]);
-    let previous = cluster.join("agent", &["--set=agent.wire_version=6"]);
-    let add = "principal add ci --may deploy";
-    let (_, errors) = ends(cluster.command(), add, 1);
-    assert!(errors.contains("runs an earlier release"), "{errors}");
-    says(cluster.command(), "principal add ana --may run");
-    cluster.hosts[previous].stop();
-    until("the verb is accepted", || {
-        let output = cluster.command().args(add.split(' ')).output().unwrap();
-        output.status.success().then_some(())
-    });
-}
-
-#[test]
 fn sealed_variables_need_only_deploy_and_open_only_for_their_app() {
     let cluster = start();
     let principal = |line: &str| says(cluster.command(), &format!("principal add {line}"));

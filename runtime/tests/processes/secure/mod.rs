@@ -19,7 +19,6 @@ mod hosts;
 mod lockout;
 mod marked_hosts;
 mod openapi;
-mod previous_release;
 mod queue;
 mod rotation;
 mod secrets;

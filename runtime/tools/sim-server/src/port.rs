@@ -181,8 +181,9 @@ async fn accept_all(listener: TcpListener, served: Served, breaks: watch::Sender
                     () = serve(wire, served) => {}
                     _ = breaks.changed() => {}
                 },
-                Incoming::Native(_, reader) => reader.refuse(ONLY_HTTP).await,
-                Incoming::Version1(..) => {}
+                Incoming::Native(_, reader) | Incoming::TooOld(_, reader) => {
+                    reader.refuse(ONLY_HTTP).await;
+                }
             }
         }
     })

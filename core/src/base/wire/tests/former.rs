@@ -1,10 +1,10 @@
-//! Tests compatibility with the formats that nodes of an earlier release write and read.
+//! Tests compatibility with the formats that nodes of the previous release write and read.
 
 use crate::agent::{Checkpoint, Write};
 use crate::ids::MasterId;
 use crate::log::Ballot;
 use crate::registry::Batch;
-use crate::wire::{self, DecodeError, Format, VERSION};
+use crate::wire::{self, DecodeError, Format, OLDEST, PREVIOUS, VERSION, former};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -19,9 +19,11 @@ fn snapshot(cluster: u64) -> Write {
 
 #[test]
 fn new_fields_are_neither_written_nor_read() {
-    let former = Format::oldest();
-    assert!(former.version() < VERSION);
-    assert_eq!(Format::of_version(former.version()), Some(former.clone()));
+    // Two releases may have the same schema, so take the last fields of `Checkpoint` away.
+    let (before, after) = former::PINNED.split_once("\n  cluster? u64").unwrap();
+    let (_, rest) = after.split_once("\n\n").unwrap();
+    let pinned = alloc::format!("{before}\n\n{rest}");
+    let former = Format::of_schema(pinned.leak());
     let written = former.encode(&snapshot(7));
     assert_eq!(written[..2], former.version().to_le_bytes());
     assert_eq!(wire::decode(&written), Ok(snapshot(0)));
@@ -31,14 +33,12 @@ fn new_fields_are_neither_written_nor_read() {
 }
 
 #[test]
-fn every_version_from_2_on_is_written_and_read() {
-    for version in 2..=VERSION {
-        let written = Format::of_version(version).unwrap().encode(&snapshot(7));
-        assert_eq!(written[..2], version.to_le_bytes());
-        let cluster = if version < 3 { 0 } else { 7 };
-        assert_eq!(wire::decode(&written), Ok(snapshot(cluster)));
+fn only_this_version_and_the_previous_one_are_written() {
+    for version in OLDEST..=VERSION + 1 {
+        let written = Format::of_version(version).map(|format| format.version());
+        let is_supported = [PREVIOUS, VERSION].contains(&version);
+        assert_eq!(written, is_supported.then_some(version));
     }
-    assert_eq!(Format::of_version(VERSION + 1), None);
     let former = Format::former();
     assert_eq!(former.decode(&former.encode(&snapshot(7))), Ok(snapshot(7)));
 }
@@ -60,7 +60,7 @@ fn an_option_is_read_as_a_list() {
 fn a_new_variant_is_rejected() {
     let mut unknown = wire::encode(&snapshot(0));
     unknown[2] = 0x7f;
-    let error = Format::oldest().decode::<Write>(&unknown).unwrap_err();
+    let error = Format::former().decode::<Write>(&unknown).unwrap_err();
     assert!(matches!(error, DecodeError::Newer { found: VERSION, .. }));
 }
 
@@ -80,7 +80,7 @@ fn a_master_drops_new_fields_of_the_registry_only_if_they_are_zero() {
         bytes.push(byte);
         bytes
     };
-    let former = Format::oldest();
+    let former = Format::former();
     assert_eq!(former.decode(&longer(9)), Ok(batch.clone()));
     assert_eq!(former.decode_exact(&longer(0)), Ok(batch.clone()));
     let error = former.decode_exact::<Batch>(&longer(9)).unwrap_err();

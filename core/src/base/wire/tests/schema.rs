@@ -19,10 +19,9 @@ fn the_schema_only_grows() {
 }
 
 #[test]
-fn this_schema_extends_that_of_every_earlier_version() {
+fn this_schema_extends_that_of_the_previous_release() {
     let schema = current();
-    for earlier in former::PINNED.map(Schema::parse) {
-        assert_eq!(schema.extends(&earlier), Ok(()));
-        assert_eq!(schema.adds_only_zeros(&earlier, &AGREED), Ok(()));
-    }
+    let previous = Schema::parse(former::PINNED);
+    assert_eq!(schema.extends(&previous), Ok(()));
+    assert_eq!(schema.adds_only_zeros(&previous, &AGREED), Ok(()));
 }

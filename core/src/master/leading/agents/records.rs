@@ -49,7 +49,7 @@ pub struct Agents {
     prefix: Arc<str>,
     /// The number that goes into the id of the next new agent.
     next: u64,
-    /// The agents of a release before 0.4.0 that have registered with this leader.
+    /// The agents of the previous release that have registered with this leader.
     #[serde(default)]
     outdated: BTreeSet<AgentId>,
 }
@@ -196,25 +196,19 @@ impl Agents {
 
     /// Records the wire version with which an agent has registered.
     pub fn note_version(&mut self, id: &AgentId, version: u16) {
-        if version < wire::OF_0_4 {
+        if version < wire::VERSION {
             self.outdated.insert(id.clone());
         } else {
             self.outdated.remove(id);
         }
     }
 
-    /// Whether a registered agent runs a release before 0.4.0.
-    pub fn is_outdated(&self, id: &AgentId) -> bool {
-        self.outdated.contains(id)
-    }
-
-    /// The highest wire version that all registered agents may have. Those before 0.4.0 report
-    /// none, and count as agents of 0.3.0.
+    /// The lowest wire version among the registered agents.
     pub fn oldest_version(&self) -> u16 {
         if self.outdated.is_empty() {
             wire::VERSION
         } else {
-            wire::OF_0_3
+            wire::PREVIOUS
         }
     }
 

@@ -198,13 +198,12 @@ fn only_the_current_reference_of_an_open_volume_is_launched() {
 }
 
 #[test]
-fn the_agent_must_be_upgraded_and_have_the_app_schedulers_volume() {
-    for case in 0..3 {
+fn the_agent_must_have_the_app_schedulers_volume() {
+    for case in 0..2 {
         let mut bench = Bench::new();
         let mut report = bench.report(Vec::new());
         match case {
-            0 => report.version = 0,
-            1 => report.kept = Resources::EMPTY,
+            0 => report.kept = Resources::EMPTY,
             _ => report.kept = volume(bench.framework.as_str()),
         }
         bench.returns(report);

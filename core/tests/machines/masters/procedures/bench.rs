@@ -79,7 +79,7 @@ impl Bench {
             answer: None,
         };
         (0..3).for_each(|number| bench.add_agent(number, number));
-        bench.join(true);
+        bench.join();
         bench.run_for(STEP * 2);
         bench
     }
@@ -118,7 +118,7 @@ impl Bench {
     }
 
     /// Connects the scheduler to the leader.
-    pub fn join(&mut self, reads_directives: bool) {
+    pub fn join(&mut self) {
         self.instance = Some(self.cluster.connect());
         self.is_leading = false;
         self.send(ToMaster::Join {
@@ -127,7 +127,7 @@ impl Bench {
             address: "instance".into(),
             term: self.term,
             version: tepui_core::wire::VERSION,
-            directives: reads_directives.then(|| self.directives.clone()),
+            directives: Some(self.directives.clone()),
         });
     }
 
@@ -135,11 +135,11 @@ impl Bench {
     pub fn restart_scheduler(&mut self) -> Peer {
         self.term = None;
         self.directives = Directives::default();
-        self.join(true);
+        self.join();
         self.instance.unwrap()
     }
 
-    /// Connects the only instance of another scheduler, which was built with release 0.3.0.
+    /// Connects the only instance of another scheduler.
     pub fn join_other(&mut self, name: &str) {
         let own = self.instance.replace(self.cluster.connect());
         self.send(ToMaster::Join {
@@ -147,8 +147,8 @@ impl Bench {
             instance: 2,
             address: name.into(),
             term: None,
-            version: tepui_core::wire::OF_0_3,
-            directives: None,
+            version: tepui_core::wire::VERSION,
+            directives: Some(Directives::default()),
         });
         self.instance = own;
         self.run_for(STEP * 2);
@@ -210,7 +210,7 @@ impl Bench {
                 .agent_says(self.leader, self.peers[number], message);
         }
         if self.instance.is_some() {
-            self.join(true);
+            self.join();
         }
     }
 

@@ -3,7 +3,6 @@
 use super::bench::{Bench, MINUTE, id};
 use crate::masters::cluster::Cluster;
 use std::time::Duration;
-use tepui_core::ids::MasterId;
 use tepui_core::master::Input;
 use tepui_core::message::directives::EvacuationAction::{self, Hold, ReplaceAll, StopRouted};
 use tepui_core::message::hosts::{DrainMethod, HostOrder};
@@ -181,30 +180,9 @@ fn a_drain_waits_for_a_volume_operation_that_was_not_reported_yet() {
 }
 
 #[test]
-fn nothing_starts_beside_an_earlier_release() {
-    let mut bench = Bench::start();
-    let is_refused = |bench: &mut Bench| {
-        let result = bench.begin("d", MINUTE, start_first(bench, 0));
-        matches!(result, Err(Refusal::Unsupported(_)))
-    };
-    let id = MasterId(bench.leader.0 % 3 + 1);
-    let report = |bench: &mut Bench, version| {
-        let input = Input::MasterVersion { id, version };
-        bench.cluster.input(bench.leader, input);
-    };
-    report(&mut bench, wire::OF_0_3);
-    assert!(is_refused(&mut bench));
-    report(&mut bench, wire::OF_0_4);
-    bench.join(false);
-    assert!(is_refused(&mut bench));
-    bench.join(true);
-    assert!(!is_refused(&mut bench));
-}
-
-#[test]
-fn release_0_3_can_read_the_registry_with_a_running_drain() {
+fn the_previous_release_can_read_the_registry_with_a_running_drain() {
     let bench = replacing();
-    let format = wire::Format::of_version(wire::OF_0_3).unwrap();
+    let format = wire::Format::former();
     let stored = snapshot::encode(bench.registry(), &wire::Format::PRESENT);
     assert_eq!(
         snapshot::decode(&stored, &format).as_ref(),
@@ -285,7 +263,7 @@ fn a_scheduler_that_returns_still_stops_its_tasks_in_order() {
     let order = start_first(&bench, 0);
     bench.begin("d", MINUTE * 4, order).unwrap();
     bench.run_until(|bench| !bench.record("d").notes.is_empty());
-    bench.join(true);
+    bench.join();
     bench.run_for(SECOND * 3);
     assert!(bench.is_told(&StopRouted));
     assert_eq!(drain_state(&bench), None);

@@ -138,13 +138,7 @@ fn a_framework_is_replaced_only_after_it_has_ended() {
 }
 
 #[test]
-fn the_oldest_version_reads_a_snapshot_only_while_there_is_no_replicated_scheduler() {
-    let reads = |registry: &Registry| {
-        let bytes = snapshot::encode(registry, &Format::PRESENT);
-        snapshot::decode(&bytes, &Format::oldest()).is_ok()
-    };
-    assert!(reads(&Registry::default()));
-    assert!(!reads(&registry()));
+fn the_previous_release_reads_a_snapshot_with_a_replicated_scheduler() {
     let bytes = snapshot::encode(&registry(), &Format::PRESENT);
     assert_eq!(snapshot::decode(&bytes, &Format::former()), Ok(registry()));
 }

@@ -72,8 +72,7 @@ pub(crate) async fn perform(
     Ok(outcome)
 }
 
-/// Whether the role is not in the requested state yet. The first mark is refused until all nodes
-/// are upgraded, because release 0.2.0 cannot read it.
+/// Whether the role is not in the requested state yet.
 async fn changes_mark(master: &MasterHttp, role: &str, preemptible: bool) -> Result<bool, String> {
     let marked = master
         .node
@@ -87,14 +86,7 @@ async fn changes_mark(master: &MasterHttp, role: &str, preemptible: bool) -> Res
         // The leader refuses to unmark the child of a marked role, and says why.
         Role::new(role).is_ok_and(|role| !is_marked(&marked, &role))
     };
-    if is_done {
-        return Ok(false);
-    }
-    if marked.is_empty() {
-        let upgraded = master.security.require_upgraded("A preemptible role");
-        upgraded.await.map_err(|why| why.to_string())?;
-    }
-    Ok(true)
+    Ok(!is_done)
 }
 
 async fn remove_scheduler(master: &MasterHttp, name: &str) -> Result<Request, String> {

@@ -110,12 +110,6 @@ async fn ask(api: &Api, request: Request) -> Result<Done, Refusal> {
 }
 
 async fn submit(api: &Api, body: Bytes, is_dry_run: bool) -> Result<Response, Refusal> {
-    if changes::has_nodes_before_0_3(api) {
-        return Err(Refusal::from(String::from(
-            "the queue accepts nothing until the masters and all instances of `tepui cron` are \
-             upgraded, because an earlier release would ignore it",
-        )));
-    }
     let hints = Hints::default();
     let collected = hints.clone();
     let defaults = api.settings.defaults;
@@ -129,7 +123,6 @@ async fn submit(api: &Api, body: Bytes, is_dry_run: bool) -> Result<Response, Re
     }
     checked?;
     api.check_mounts(&posted.job).await?;
-    changes::check_newest_settings(api, [&*posted.job])?;
     let submission = posted.submission(owner(&api.caller, &posted)?);
     submission.validate()?;
     warn_of_missing_secrets(api, &submission, &hints).await?;

@@ -1,11 +1,8 @@
 use crate::chronos::tests::Client;
-use crate::chronos::{Settings, start};
-use crate::instance::{Instance, Leader};
 use axum::Router;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tepui_core::access::{Rights, Verb};
-use tepui_jobs::Jobs;
 use tepui_process::access::{Caller, Identity};
 
 const SUBMIT: &str = "POST /scheduler/queue";
@@ -144,17 +141,4 @@ async fn only_the_submitter_and_operators_change_a_submission() {
     assert_eq!(operator.send(SUBMIT, &own).await.0, 403);
     // Each user has their own keys.
     assert_eq!(colleague.send(SUBMIT, &own).await.0, 201);
-}
-
-#[tokio::test]
-async fn nothing_is_accepted_while_an_earlier_release_runs() {
-    let (instance, owner) = Instance::<Jobs>::new("here:4400".into());
-    owner.update(|status| {
-        status.leader = Leader::This { term: 1 };
-        status.oldest_version = Some(6);
-    });
-    let router = start(&instance, Settings::default());
-    let client = Client(router.layer(axum::Extension(Caller::of(Identity::open()))));
-    let (status, text) = client.send(SUBMIT, &work(&json!({}))).await;
-    assert!(status == 400 && text.contains("are upgraded"), "{text}");
 }

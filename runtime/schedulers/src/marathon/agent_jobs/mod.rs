@@ -11,7 +11,6 @@ use crate::instance::{Instance, Leader, Subscription};
 use calls::Caller;
 use std::time::Duration;
 use tepui_core::time::Time;
-use tepui_core::wire;
 use tepui_services::{
     AgentError, AgentJobs, AgentResponse, BackupRequest, CopyFailure, Event, JobEffect, Output,
     Reply, Request, Services,
@@ -128,9 +127,7 @@ impl Driver {
             return true;
         };
         self.jobs.set_transfers(transfers);
-        // A leader of the previous release would not know the records. Check this after the read,
-        // because a new leader may not have received the releases of the other nodes before.
-        if !has_backup_work || self.instance.status().has_nodes_before(wire::OF_0_3) {
+        if !has_backup_work {
             self.jobs.set_backup_jobs(Vec::new());
             return !self.jobs.is_empty();
         }

@@ -16,7 +16,6 @@ use std::time::Duration;
 use tepui_api::schedulers::Report;
 use tepui_api::schedulers::storage::BackupPlace;
 use tepui_core::model::HostServices;
-use tepui_core::wire;
 use tepui_restic::api::{CLOSE, OPEN, Open};
 use tepui_restic::{Credentials, Place};
 use tepui_services::{
@@ -85,12 +84,6 @@ pub async fn enable(call: &Call) -> Answer {
     call.require_cluster_change("set the place for backups")?;
     require_default_scheduler(call)?;
     let status = call.api.instance.status();
-    if status.has_nodes_before(wire::OF_0_4) {
-        return Err(refused(
-            "Backups outside the cluster need all masters, agents and instances of `tepui \
-             service` to be upgraded.",
-        ));
-    }
     let given: Enable = body(call, "url, credentials, recoveryKey and takeOver").await?;
     let failed = |why: &str| refused(format!("Cannot use this place, because {why}."));
     let place =
@@ -162,8 +155,7 @@ pub fn start_due_restores(instance: &Instance<Services>) {
                 true => instance.read(read).await.unwrap_or((true, false)),
                 false => (false, false),
             };
-            let may_test = has_due_test && !instance.status().has_nodes_before(wire::OF_0_4);
-            if !is_recovering && !may_test {
+            if !is_recovering && !has_due_test {
                 activity.wait().await;
                 continue;
             }

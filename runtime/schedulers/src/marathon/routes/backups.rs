@@ -24,7 +24,6 @@ pub async fn list(call: &Call) -> Answer {
     statuses.retain(|status| is_wanted(&status.app));
     aside((backups.len() + statuses.len()) * 400, move || {
         json(write::object(|json| {
-            // A client of release 0.3.0 would take a named volume's backups for an app's.
             for (is_named, backups_key, volumes_key) in [
                 (false, "backups", "volumes"),
                 (true, "namedBackups", "namedVolumes"),
@@ -62,7 +61,6 @@ pub async fn make(call: &Call) -> Answer {
         (app, false) => existing("App", &app)?,
     };
     call.require(Action::UpdateApps, &id)?;
-    call.require_release_0_3()?;
     call.ask(Request::Backups(BackupRequest::Make(id))).await?;
     Ok((StatusCode::ACCEPTED, json(b"{}".to_vec())).into_response())
 }

@@ -19,10 +19,9 @@ use std::sync::Arc;
 use tepui_api::schedulers::{ChangeReport, Report};
 use tepui_core::model::HostServices;
 use tepui_core::time::Now;
-use tepui_core::wire;
 use tepui_formats::marathon;
 use tepui_process::access::Caller;
-use tepui_services::{App, Change, Changed, PathId, Reply, Request, RoutingRequest, Services};
+use tepui_services::{Change, Changed, PathId, Reply, Request, RoutingRequest, Services};
 
 pub type Answer = Result<Response, Error>;
 
@@ -143,9 +142,6 @@ impl Call {
         let force = self.query.flag("force", deletes_app)?;
         let dry_run = self.is_dry_run()?;
         self.check(&change).await?;
-        if self.api.instance.status().has_nodes_before(wire::OF_0_4) {
-            self.refuse_newest_settings(change.clone(), force).await?;
-        }
         let request = PendingRequest {
             change,
             force,
@@ -219,59 +215,6 @@ impl Call {
         }
     }
 
-    /// Refuses a change that adds a new setting while some nodes run an earlier release, which
-    /// would drop that setting.
-    async fn refuse_newest_settings(
-        &self,
-        change: PendingChange,
-        force: bool,
-    ) -> Result<(), Error> {
-        let preview = PendingRequest {
-            change,
-            force,
-            dry_run: true,
-            start_empty: self.start_empty()?,
-            guard: None,
-        };
-        let changed = self.submit(preview).await?;
-        let status = self.api.instance.status();
-        let apps = changed.deployment.apps.iter();
-        let mut added = apps.filter_map(|app| {
-            let before = app.before.as_ref().map(|one| &*one.app);
-            let after = &app.after.as_ref()?.app;
-            let mut name = None;
-            if status.has_nodes_before(wire::OF_0_2) {
-                name = added_setting(before, after);
-            }
-            if status.has_nodes_before(wire::OF_0_3) {
-                name = name.or(setting_added_in_0_3(before, after));
-            }
-            Some((app.id.clone(), name?))
-        });
-        let mut new_volumes = changed.volumes.iter().filter(|one| one.before.is_none());
-        let in_group = || Some((new_volumes.next()?.id.group()?, "named volumes"));
-        let Some((id, name)) = added.next().or_else(in_group) else {
-            return Ok(());
-        };
-        let text = format!(
-            "{id} cannot have {name} until all masters, agents and instances of `tepui service` \
-             are upgraded, because an earlier release would not follow it"
-        );
-        Err(Error::invalid_at("/", text))
-    }
-
-    /// Fails while any master or scheduler instance runs a release before 0.3.0. Call this for
-    /// requests whose result such a release would ignore.
-    pub fn require_release_0_3(&self) -> Result<(), Error> {
-        refuse_if_older(self.api.instance.status().has_nodes_before(wire::OF_0_3))
-    }
-
-    /// Fails while any master or scheduler instance runs a release before 0.2.0. Call this for
-    /// requests whose result such a release would ignore.
-    pub fn require_release_0_2(&self) -> Result<(), Error> {
-        refuse_if_older(self.api.instance.status().has_nodes_before(wire::OF_0_2))
-    }
-
     /// Applies `change` to the scheduler's apps, and responds with the resulting deployment.
     pub async fn deploy(&self, change: Change) -> Answer {
         let removes = matches!(change, Change::DeleteApp(_) | Change::DeleteGroup(_));
@@ -336,14 +279,6 @@ impl Call {
     }
 }
 
-fn refuse_if_older(has_older_nodes: bool) -> Result<(), Error> {
-    let text = "This needs the masters and all instances of `tepui service` to be upgraded.";
-    match has_older_nodes {
-        true => Err(Error::invalid_at("/", text)),
-        false => Ok(()),
-    }
-}
-
 /// Parses the id of an app or group that must exist. An invalid id is reported as not found.
 pub fn existing(kind: &str, id: &str) -> Result<PathId, Error> {
     match PathId::parse(id) {
@@ -382,111 +317,4 @@ pub async fn aside<T: Send + 'static>(
             "This instance is shutting down.",
         )
     })
-}
-
-/// Returns a setting that the change adds and that release 0.2.0 does not support.
-fn setting_added_in_0_3(before: Option<&App>, after: &App) -> Option<&'static str> {
-    let count = |app: &App| app.persistent_volumes().len();
-    if before.is_some_and(|before| count(before) < count(after)) {
-        return Some("another volume");
-    }
-    let present = before.map(settings_of_0_3).unwrap_or_default();
-    let mut wanted = settings_of_0_3(after).into_iter();
-    wanted.find(|name| !present.contains(name))
-}
-
-fn settings_of_0_3(app: &App) -> Vec<&'static str> {
-    let routing = &app.routing;
-    let timeouts = [
-        routing.response_timeout,
-        routing.idle_timeout,
-        routing.drain_timeout,
-    ];
-    let settings = [
-        ("minUptimeSeconds", app.rollout.min_uptime.is_some()),
-        ("the cluster network", app.network.is_cluster()),
-        ("publish", !routing.published.is_empty()),
-        (
-            "an owner or a mode of a secret file",
-            !app.secrets.file_access.is_empty(),
-        ),
-        ("backup", app.backup.is_some()),
-        ("allowFrom", routing.is_open || !routing.allowed.is_empty()),
-        ("timeouts", timeouts.iter().any(Option::is_some)),
-    ];
-    let used = settings.into_iter().filter(|(_, is_used)| *is_used);
-    used.map(|(name, _)| name).collect()
-}
-
-/// Returns the first setting that the change adds and that releases before 0.2.0 do not support.
-fn added_setting(before: Option<&App>, after: &App) -> Option<&'static str> {
-    let sizes = |app: &App| (app.cpus, app.mem, app.disk, app.persistent_volumes());
-    // Resizing an app with persistent volumes counts as a new setting. An earlier release would
-    // kill the task, and the resized task would never fit into the existing reservation.
-    if before.is_some_and(|before| before.is_resident() && sizes(before) != sizes(after)) {
-        return Some("another size");
-    }
-    // An app that already has such a setting can still be scaled and updated.
-    let present = before.map(App::newest_settings).unwrap_or_default();
-    let mut wanted = after.newest_settings().into_iter();
-    wanted.find(|name| !present.contains(name))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use tepui_core::resources::Scalar;
-    use tepui_workload::{Container, PersistentVolume, Volume, VolumeSource};
-
-    #[test]
-    fn the_cluster_network_and_routing_need_release_0_3() {
-        let before = App::new(PathId::parse("/web").unwrap());
-        let check = |name, add: fn(&mut App)| {
-            let mut after = before.clone();
-            add(&mut after);
-            assert_eq!(setting_added_in_0_3(Some(&before), &after), Some(name));
-            assert_eq!(setting_added_in_0_3(None, &after), Some(name));
-            assert_eq!(setting_added_in_0_3(Some(&after), &after), None);
-            assert!(added_setting(Some(&before), &after).is_some());
-        };
-        check("the cluster network", |app| {
-            app.network = tepui_workload::Network::cluster();
-        });
-        check("publish", |app| {
-            app.routing.published.push(tepui_services::Publication {
-                listener: tepui_services::Listener::Tcp(5432),
-                target: tepui_services::TargetPort::First,
-            });
-        });
-        check("allowFrom", |app| app.routing.is_open = true);
-        check("timeouts", |app| {
-            app.routing.drain_timeout = Some(std::time::Duration::ZERO);
-        });
-    }
-
-    #[test]
-    fn each_added_setting_and_a_resize_need_the_upgrade() {
-        let mut before = App::new(PathId::parse("/db").unwrap());
-        before.tty = true;
-        let mut after = before.clone();
-        after.mem = Scalar::from_units(7);
-        assert_eq!(added_setting(Some(&before), &after), None);
-        after.rollout.canaries = 1;
-        assert_eq!(added_setting(Some(&before), &after), Some("rollout"));
-        assert_eq!(setting_added_in_0_3(Some(&before), &after), None);
-        after.rollout.min_uptime = Some(std::time::Duration::ZERO);
-        assert!(setting_added_in_0_3(Some(&before), &after).is_some());
-        let volume = Volume {
-            container_path: "data".into(),
-            source: VolumeSource::Persistent(PersistentVolume::default()),
-            read_only: false,
-        };
-        before.container = Some(Container {
-            volumes: vec![volume],
-            ..Container::default()
-        });
-        after = before.clone();
-        after.mem = Scalar::from_units(7);
-        assert_eq!(added_setting(Some(&before), &after), Some("another size"));
-    }
 }

@@ -95,7 +95,7 @@ pub async fn control(call: &Call, id: &str, verb: &str) -> Answer {
     let force = call.query.flag("force", false)?;
     call.check_deployment(&id).await?;
     let control = match verb {
-        "pause" => call.require_release_0_2().map(|()| Control::Pause)?,
+        "pause" => Control::Pause,
         "resume" => Control::Resume,
         _ => Control::Promote { force },
     };

@@ -7,7 +7,6 @@ use crate::marathon::write::status::Context;
 use crate::marathon::write::{self, Object, Timestamp};
 use axum::response::IntoResponse;
 use tepui_core::access::Action;
-use tepui_core::wire;
 use tepui_formats::marathon::read;
 use tepui_services::{Change, Definition, GroupUpdate, Mode, PathId, Version};
 
@@ -58,13 +57,6 @@ pub async fn change(call: &Call, id: &str, mode: Mode) -> Answer {
         .await?;
     if matches!(&change, Change::Group { group, .. } if defines_volumes(group)) {
         call.require_named_volumes()?;
-    }
-    if let Change::Group { group, .. } = &change
-        && call.api.instance.status().has_nodes_before(wire::OF_0_2)
-        && (group.groups.iter().flatten().chain([group])).any(|one| one.enforce_role == Some(true))
-    {
-        let text = "needs the masters and all instances of `tepui service` to be upgraded";
-        return Err(Error::invalid_at("/enforceRole", text));
     }
     let created = match &change {
         Change::Group { group, .. } if mode == Mode::Create => {

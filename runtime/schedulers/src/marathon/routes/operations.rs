@@ -17,7 +17,6 @@ use tepui_core::access::Action;
 use tepui_core::ids::AgentId;
 use tepui_core::model::MOUNTS_MAX;
 use tepui_core::procedure::{ProcedureId, Start, TIMEOUT_MAX};
-use tepui_core::wire;
 use tepui_http::excerpt;
 use tepui_services::{
     ConvertedVolume, Error as Rejected, PathId, ProcedureOrder, ProcedureRequest, RefusalReason,
@@ -304,14 +303,7 @@ async fn with_changed_secrets(
 async fn submit(call: &Call, mut order: ProcedureOrder) -> Result<Reply, Error> {
     let work = order.work.clone();
     let wanted = call.read(move |all, _| all.agents_to_plan(&work)).await?;
-    // Check this after the read, because a new leader may not have received the releases of the
-    // other nodes before.
     let status = call.api.instance.status();
-    if status.has_nodes_before(wire::OF_0_4) {
-        let message = "operations need all masters, agents and instances of `tepui service` to be \
-                       upgraded";
-        return Err(refused(RefusalReason::Unsupported, message.into()));
-    }
     let began = Instant::now();
     loop {
         let master = status.master.as_deref();

@@ -257,8 +257,7 @@ impl Call {
     pub fn require_cluster_change(&self, what: &str) -> Result<(), Error> {
         self.require_admin()?;
         self.caller.specify(what);
-        self.refuse_dry_run()?;
-        self.require_release_0_3()
+        self.refuse_dry_run()
     }
 
     pub fn require_tasks(&self, action: Action, tasks: &Selection) -> Result<(), Error> {

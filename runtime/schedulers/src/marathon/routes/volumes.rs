@@ -187,7 +187,6 @@ pub async fn create(call: &Call) -> Answer {
     let [app, agent] = names.await?;
     let id = existing("App", &app)?;
     call.require(Action::ManageData, &id)?;
-    call.require_release_0_2()?;
     let agent =
         AgentId::new(&agent).map_err(|why| Error::invalid_at("/agentId", why.to_string()))?;
     let Reply::Spare(key) = call.ask(Request::Spare(id, agent)).await? else {
@@ -212,7 +211,6 @@ pub async fn attach(call: &Call) -> Answer {
         let lists = [root.at("volumes").required(), root.at("replace")];
         problems.or(lists.map(|list| list.strings()))
     });
-    call.require_release_0_2()?;
     let [volumes, replace] = lists.await?;
     let volumes = keys(call, volumes, Meant::Unattached).await?;
     let replace = keys(call, replace, Meant::Current).await?;
@@ -241,9 +239,6 @@ pub async fn wipe(call: &Call, id: &str) -> Answer {
 pub async fn set_aside(call: &Call, id: &str) -> Answer {
     call.refuse_dry_run()?;
     let key = key_in_path(call, id).await?;
-    // A scheduler of the previous release would delete the detached volume when its retention
-    // period expires.
-    call.require_release_0_3()?;
     call.ask(Request::SetAside(key)).await?;
     Ok(json(b"{}".to_vec()))
 }
