@@ -110,7 +110,7 @@ fn a_plain_page_changes_nothing_over_tls() {
             to: address,
             is_tls: true,
             peer: None,
-            findings: std::sync::Arc::default(),
+            findings: Arc::default(),
         };
         let request = Request::post("/teardown").header("host", "10.0.0.1:5050");
         let request = request.header("origin", origin).extension(arrival);
