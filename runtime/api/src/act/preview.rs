@@ -381,8 +381,8 @@ fn drain(
             .push(format!("Each task has {grace} to stop."));
     }
     if mark_gone {
-        let effect = "Then it is marked gone. This cannot be undone. If its host joins again, it is \
-                      a new agent, and deactivated.";
+        let effect = "Then it is marked gone. This cannot be undone. If its host joins again, it \
+                      is a new agent, and deactivated.";
         preview.effects.push(effect.to_string());
         preview.typed = typed_agents(&agents);
     }
