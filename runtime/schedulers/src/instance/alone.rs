@@ -8,9 +8,22 @@ use tepui_core::time::{Now, Time, Wall};
 /// Runs `logic` in a tokio task as a leader without masters. Writes and calls are dropped, and
 /// there are no offers. Any due tick is handled before each command.
 #[must_use]
-pub fn alone<L: Hosted>(address: &str, mut logic: L) -> Instance<L> {
+pub fn alone<L: Hosted>(address: &str, logic: L) -> Instance<L> {
+    alone_with_version(address, logic, None)
+}
+
+/// Like [`alone`], with this [`Status::oldest_version`](super::Status::oldest_version).
+#[must_use]
+pub fn alone_with_version<L: Hosted>(
+    address: &str,
+    mut logic: L,
+    oldest_version: Option<u16>,
+) -> Instance<L> {
     let (instance, mut owner) = Instance::<L>::new(address.to_owned());
-    owner.update(|status| status.leader = Leader::This { term: 1 });
+    owner.update(|status| {
+        status.leader = Leader::This { term: 1 };
+        status.oldest_version = oldest_version;
+    });
     let started = Instant::now();
     tepui_spawn::spawn(async move {
         while let Some(command) = owner.next().await {

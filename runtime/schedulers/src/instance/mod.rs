@@ -15,7 +15,7 @@ mod owner;
 mod proxy;
 
 pub use activity::Activity;
-pub use alone::alone;
+pub use alone::{alone, alone_with_version};
 pub use credentials::Credentials;
 pub use forward::{BODY_BYTES_MAX, Refuse};
 pub use handle::{Hosted, Instance, Leader, Status, Unavailable};

@@ -191,8 +191,8 @@ pub(super) const NEEDS: [Need; 27] = [
         what: "no mapped port that bypasses the host's firewall",
         lost: "every machine that reaches this host can connect to those ports, even if ufw denies \
                them",
-        fix: "block it in your provider's firewall. With `defaults = \"0.4\"`, apps in the \
-              built-in runtime can set `internal: true` in the port mapping",
+        fix: "block it in your provider's firewall. Apps in the built-in runtime \
+              can set `internal: true` in the port mapping",
         check: |_| checks::mapped_ports(),
     },
     Need {

@@ -147,6 +147,13 @@ mod tests {
         with_own_image(&kind(docker)).map(|kind| kind.container.unwrap())
     }
 
+    #[test]
+    fn a_port_is_internal_without_the_engine() {
+        let port = r#"{"host_port":31000,"container_port":80,"internal_without_engine":true}"#;
+        let info = substitute(&format!(r#","network":"BRIDGE","port_mappings":[{port}]"#)).unwrap();
+        assert_eq!(info.network_infos[0].port_mappings[0].internal, Some(true));
+    }
+
     fn kind(docker: &str) -> Kind {
         let text = format!(r#"{{"type":"DOCKER","docker":{{"image":"a:1"{docker}}}}}"#);
         Kind {

@@ -2,8 +2,8 @@
 //! that are attached.
 //!
 //! Nothing is stored besides the network's subnet and the containers' CNI records, which have each
-//! address, group and segment. A new agent process leaves the kernel and the name server as they are until
-//! it has a current view, so a restart disturbs no connection.
+//! address, group and segment. A new agent process leaves the kernel and the name server as they
+//! are until it has a current view, so a restart disturbs no connection.
 
 mod attach;
 mod blocked;

@@ -19,6 +19,7 @@ use std::sync::Arc;
 use tepui_api::schedulers::{ChangeReport, Report};
 use tepui_core::model::HostServices;
 use tepui_core::time::Now;
+use tepui_core::wire;
 use tepui_formats::marathon;
 use tepui_process::access::Caller;
 use tepui_services::{Change, Changed, PathId, Reply, Request, RoutingRequest, Services};
@@ -142,6 +143,14 @@ impl Call {
         let force = self.query.flag("force", deletes_app)?;
         let dry_run = self.is_dry_run()?;
         self.check(&change).await?;
+        if self
+            .api
+            .instance
+            .status()
+            .has_nodes_before(wire::OF_0_4 + 1)
+        {
+            self.refuse_new_segments(change.clone(), force).await?;
+        }
         let request = PendingRequest {
             change,
             force,
@@ -188,6 +197,36 @@ impl Call {
             );
         }
         Ok(changed)
+    }
+
+    /// Refuses a change that gives an app its first segments. An agent of release 0.4.0 would
+    /// connect the app to its whole group.
+    async fn refuse_new_segments(&self, change: PendingChange, force: bool) -> Result<(), Error> {
+        let preview = PendingRequest {
+            change,
+            force,
+            dry_run: true,
+            start_empty: self.start_empty()?,
+            guard: None,
+        };
+        let changed = self.submit(preview).await?;
+        for app in &changed.deployment.apps {
+            let [before, after] = [&app.before, &app.after].map(|version| {
+                version
+                    .as_ref()
+                    .is_some_and(|one| !one.app.naming.segments.is_empty())
+            });
+            if after && !before {
+                let text = format!(
+                    "{} cannot have segments, which separate the networks of a Compose file, while \
+                     a node of release 0.4.0 would ignore them. Upgrade all masters, agents and \
+                     instances of `tepui service` first",
+                    app.id
+                );
+                return Err(Error::invalid_at("/", text));
+            }
+        }
+        Ok(())
     }
 
     async fn submit(&self, request: PendingRequest) -> Result<Changed, Error> {

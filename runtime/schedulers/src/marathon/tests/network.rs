@@ -1,8 +1,8 @@
 //! Tests the settings of the cluster network, and the polls of hosts.
 
-use super::Api;
 use super::rights::both;
-use crate::instance::{Credentials, Instance};
+use super::{Api, Config, Entries, Now, Replicated, Rng, Time, Wall};
+use crate::instance::{Credentials, Instance, alone_with_version};
 use crate::marathon::Settings;
 use axum::{Extension, Router};
 use futures_util::future::join_all;
@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 use tepui_core::access::{HostId, TokenId, Verb};
 use tepui_core::ids::AgentId;
+use tepui_core::wire;
 use tepui_network::{HostReport, POLL_WAIT, Poll, Update, View};
 use tepui_process::access::{Caller, How, Identity};
 use tepui_services::Services;
@@ -287,5 +288,27 @@ async fn a_team_sees_only_its_own_apps_on_the_network() {
     assert!(why.ends_with("nft is missing"), "{why}");
     for line in ["DELETE /v2/network", "DELETE /v2/network/hosts/host-1"] {
         team.expect(403, line, "").await;
+    }
+}
+
+#[tokio::test]
+async fn segments_are_refused_while_a_node_would_ignore_them() {
+    for (oldest, status) in [(wire::OF_0_4, 422), (wire::VERSION, 201)] {
+        let now = Now {
+            mono: Time::ZERO,
+            wall: Wall(0),
+        };
+        let rng = Rng::from_seed(1, "api");
+        let services = Services::restore(&Config::default(), now, 1, rng, &Entries::new());
+        let instance = alone_with_version("leader:8080", services.unwrap(), Some(oldest));
+        let router = crate::marathon::start(instance.clone(), Settings::default());
+        let api = Scheduler { instance, router }.api(Identity::open());
+        api.expect(200, "PUT /v2/network", json!({})).await;
+        api.expect(201, "POST /v2/apps", on_network("/shop/web"))
+            .await;
+        let mut db = on_network("/shop/db");
+        db["segments"] = json!(["back"]);
+        let answer = api.expect(status, "POST /v2/apps", db).await;
+        assert_eq!(answer.to_string().contains("Upgrade all"), status == 422);
     }
 }
