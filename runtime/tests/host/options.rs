@@ -59,24 +59,23 @@ struct Site {
 }
 
 impl Site {
-    fn start(defaults: &str) -> Site {
-        Site::with_agent(defaults, "--containerizers=mesos")
+    fn start() -> Site {
+        Site::with_agent("--containerizers=mesos")
     }
 
-    fn with_agent(defaults: &str, flag: &str) -> Site {
+    fn with_agent(flag: &str) -> Site {
         let shared = tempfile::tempdir().unwrap();
         fs::set_permissions(shared.path(), fs::Permissions::from_mode(0o755)).unwrap();
         let allowed = format!("--host_path_volumes={}", shared.path().display());
         let host = Host::start(&[&allowed, flag, "--task_users=ordinary"]);
-        let defaults = format!("--defaults={defaults}");
         let fast = [
             "--mesos_role=services",
             "--task_drain_time=0",
             "--task_min_uptime=0",
         ];
         Site {
-            service: host.service(&[&fast[..], &[&defaults]].concat()),
-            cron: host.cron(&[&defaults]),
+            service: host.service(&fast),
+            cron: host.cron(&[]),
             host,
             shared,
         }
@@ -150,7 +149,7 @@ fn with_server_in(module: &str, name: &str, test: impl FnOnce(&Site, &str, &Regi
     if is_apart(module, name) {
         let registry = Registry::start();
         let image = server_image(&registry);
-        test(&Site::start("0.4"), &image, &registry);
+        test(&Site::start(), &image, &registry);
     }
 }
 
@@ -171,7 +170,7 @@ fn docker_engine_keeps_the_images_variables() {
         let registry = Registry::start();
         let image = server_image(&registry);
         let engine = Engine::start(true).unwrap();
-        let site = Site::with_agent("0.4", &format!("--docker_socket={}", engine.socket()));
+        let site = Site::with_agent(&format!("--docker_socket={}", engine.socket()));
         type_docker_keeps_the_images_variables(&site, &image);
         assert!(engine.is_empty().is_none(), "the engine runs the task");
     }
@@ -238,7 +237,7 @@ fn the_bridge_has_the_mtu_of_the_default_route() {
     super::installed::run("sh", &["-ec", uplink]);
     let registry = Registry::start();
     let image = server_image(&registry);
-    let site = Site::start("0.4");
+    let site = Site::start();
     let out = site.output("mtu");
     let keys = json!({ "port": 3000, "cmd": "ip -o link show eth0 > /out/log; sleep 600" });
     site.deploy(&small("/mtu", &image, &out, &keys));
@@ -403,26 +402,22 @@ fn pods_and_jobs_have_options(site: &Site, image: &str) {
 }
 
 #[test]
-fn an_existing_cluster_keeps_its_behaviour() {
-    if !is_apart(module_path!(), "an_existing_cluster_keeps_its_behaviour") {
+fn an_app_can_have_the_conventions_of_mesos() {
+    if !is_apart(module_path!(), "an_app_can_have_the_conventions_of_mesos") {
         return;
     }
     let registry = Registry::start();
     let image = server_image(&registry);
-    let site = Site::start("0.3");
+    let site = Site::start();
     let out = site.output("old");
-    let keys = json!({
-        "port": 3000, "cmd": "echo $HOST $PORT $PORT0 $(pwd) > /out/log; sleep 600",
-        "command": "belongs to another program", "hostname": { "of": "another program" },
-        "workdir": "/etc", "health": "image", "stableIdentity": true,
-    });
-    let app = small("/old", &image, &out, &keys);
-    let printed = site.deploy(&app);
-    assert!(
-        printed.contains("workdir is ignored: it needs `defaults"),
-        "{printed}"
+    let line = "echo $HOST $PORT $PORT0 $(pwd) > /out/log; sleep 600";
+    let mut app = small(
+        "/old",
+        &image,
+        &out,
+        &json!({ "cmd": line, "conventions": "mesos" }),
     );
-    assert!(printed.contains("are open to every machine"), "{printed}");
+    site.deploy(&app);
     let shown = site.service.api.get("/v2/apps/old?embed=tepui").json();
     let task = &shown["app"]["tasks"][0];
     let host = task["host"].as_str().unwrap();
@@ -431,23 +426,7 @@ fn an_existing_cluster_keeps_its_behaviour() {
         logged(&out),
         format!("{host} {port} {port} /mnt/mesos/sandbox\n")
     );
-    assert!(
-        !shown.to_string().to_lowercase().contains("internal"),
-        "{shown}"
-    );
-    assert_eq!(shown["app"]["healthChecks"], json!([]));
+    app.as_object_mut().unwrap().remove("conventions");
     let again = site.deploy(&app);
-    assert!(
-        again.contains("unchanged") && !again.contains("portMappings"),
-        "{again}"
-    );
-    let preview = |definition| format!("{:?}", site.run(definition, &["--dry-run"]));
-    let mut job = json!({ "name": "old", "image": image, "command": "true", "manual": true });
-    site.deploy(&job);
-    job["workdir"] = json!("/etc");
-    for text in [&app, &job].map(preview) {
-        assert!(text.contains("workdir is ignored"), "{text}");
-        assert!(!text.contains("Sets workdir"), "{text}");
-        assert!(!text.contains("Sets stableIdentity"), "{text}");
-    }
+    assert!(again.contains("unchanged"), "{again}");
 }

@@ -29,9 +29,8 @@ struct Site {
 }
 
 impl Site {
-    fn of(cluster: Cluster, defaults: &str) -> Site {
-        let defaults = format!("--defaults={defaults}");
-        let service = cluster.service(&["--mesos_role=services", "--task_min_uptime=0", &defaults]);
+    fn of(cluster: Cluster) -> Site {
+        let service = cluster.service(&["--mesos_role=services", "--task_min_uptime=0"]);
         (cluster.masters[0].api).until("/tepui/v1/apps", "the scheduler is found", |_| true);
         Site {
             _service: service,

@@ -69,7 +69,7 @@ fn compare(test: &str, seeds: Range<u64>, images_at_once: usize) {
     }
     let registry = Registry::start();
     let engine = Engine::start(true).unwrap();
-    let site = Site::start("0.4");
+    let site = Site::start();
     let mut differences = Vec::new();
     let seeds = Vec::from_iter(seeds);
     for batch in seeds.chunks(images_at_once * CASES_PER_IMAGE as usize) {

@@ -60,7 +60,7 @@ fn test_and_load_dumps(has_place: bool) {
     for host in ["localhost", "127.0.0.1"] {
         cluster.add_agent(&[&format!("--hostname={host}"), "--containerizers=mesos"]);
     }
-    let site = Site::of(cluster, "0.4");
+    let site = Site::of(cluster);
     if has_place {
         let place = site.cluster.path("place").display().to_string();
         std::fs::create_dir(&place).unwrap();

@@ -25,7 +25,7 @@ fn a_volume_may_outgrow_its_size_until_the_disk_runs_short() {
     // The disk is short with less than four times this much space.
     let margin = "--min_free_disk_bytes=4000000";
     cluster.add_agent(&[margin, "--container_disk_watch_interval=300ms"]);
-    let site = Site::of(cluster, "0.4");
+    let site = Site::of(cluster);
     let fill = |app: &str, mib: usize| {
         let file = site.directory(app).join(mib.to_string());
         fs::write(file, vec![1; mib << 20]).unwrap();
@@ -85,7 +85,7 @@ fn a_short_disk_stops_the_writers_of_a_named_volume_and_not_its_readers() {
         // The small disk need not have ID-mapped mounts.
         "--no_isolation=user_namespace",
     ]);
-    let site = Site::of(cluster, "0.4");
+    let site = Site::of(cluster);
     let apps = ["one", "two", "reader"].map(|id| {
         let writes = id != "reader";
         let mount =
@@ -106,7 +106,7 @@ fn a_short_disk_stops_the_writers_of_a_named_volume_and_not_its_readers() {
 
 #[test]
 fn a_stop_that_needs_sigkill_is_reported() {
-    let site = Site::of(Cluster::pair(&[], &[]), "0.4");
+    let site = Site::of(Cluster::pair(&[], &[]));
     let mut app = app("/db", "trap '' TERM; touch data/deaf", 1);
     app["taskKillGracePeriodSeconds"] = json!(1);
     assert!(!site.deploy(&app).contains("SIGKILL"));
@@ -124,7 +124,7 @@ fn a_stop_that_needs_sigkill_is_reported() {
 
 #[test]
 fn an_app_with_a_volume_has_time_to_save() {
-    let site = Site::of(Cluster::pair(&[], &[]), "0.4");
+    let site = Site::of(Cluster::pair(&[], &[]));
     // This takes longer than the agent's own default allows.
     let line = "trap 'sleep 4; touch data/saved; exit' TERM; touch data/slow; sleep 600";
     site.deploy(&app("/db", line, 1));

@@ -46,7 +46,7 @@ fn a_named_volume_is_seeded_once_and_keeps_its_owners() {
     for host in hosts {
         cluster.add_agent(&[&format!("--hostname={host}"), "--containerizers=mesos"]);
     }
-    let site = Site::of(cluster, "0.4");
+    let site = Site::of(cluster);
     site.deploy(&shop(&image, "db", "postgres"));
     let (agent, first) = home(&site);
     until_exists(&first.join("db"));

@@ -18,7 +18,7 @@ fn owners_survive_restarts_restores_and_moves() {
     for name in ["--hostname=localhost", "--hostname=127.0.0.1"] {
         cluster.add_agent(&[name, "--containerizers=mesos"]);
     }
-    let site = Site::of(cluster, "0.3");
+    let site = Site::of(cluster);
     let line = format!(
         "cd {DATA}; test -e ready || {{ touch file; busybox ln file link; \
          busybox chown -R 33:33 .; touch ready; }}"
@@ -27,7 +27,6 @@ fn owners_survive_restarts_restores_and_moves() {
     site.deploy(&app);
     let first = site.directory("/site");
     until_exists(&first.join("ready"));
-    assert!(!first.join("settings").exists(), "only 0.4 fills volumes");
     let found = || owners(&site.directory("/site"), [".", "file", "ready"]);
 
     site.says(&["restart", "/site", "--yes"]);
@@ -79,7 +78,7 @@ fn a_backup_by_a_command_keeps_the_owner_of_its_volume() {
     for name in ["--hostname=localhost", "--hostname=127.0.0.1"] {
         cluster.add_agent(&[name, "--containerizers=mesos"]);
     }
-    let site = Site::of(cluster, "0.4");
+    let site = Site::of(cluster);
     let line = format!("cd {DATA}; test -e dump || {{ busybox chown -R 33:33 .; touch ready; }}");
     let mut app = app("/site", &database_image(&registry), &line);
     app["backup"] = json!({ "every": "daily", "command": "echo rows > $TEPUI_BACKUP_DIR/dump" });
@@ -101,7 +100,7 @@ fn a_command_backs_up_a_named_volume_with_the_owners_that_its_task_sees() {
     for name in ["--hostname=localhost", "--hostname=127.0.0.1"] {
         cluster.add_agent(&[name, "--containerizers=mesos"]);
     }
-    let site = Site::of(cluster, "0.4");
+    let site = Site::of(cluster);
     // Without an image, the task writes its copy with plain ids.
     let line = "cd data; test -e rows || { echo 1 >rows; chown 33 rows; }; \
                 stat -c %u rows >seen; exec sleep 600";

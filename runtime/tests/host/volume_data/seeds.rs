@@ -33,7 +33,7 @@ fn a_new_volume_is_filled_from_the_image_once() {
     }
     let registry = Registry::start();
     let database = database_image(&registry);
-    let site = Site::of(Cluster::pair(&[], &["--containerizers=mesos"]), "0.4");
+    let site = Site::of(Cluster::pair(&[], &["--containerizers=mesos"]));
     let mut app = app("/db", &database, "true");
     // Neither the first start nor a later one gives the image's files to this user.
     app["user"] = json!("7");
@@ -89,7 +89,7 @@ fn docker_engine_fills_a_new_volume_too() {
     let registry = Registry::start();
     let engine = Engine::start(false).unwrap();
     let socket = format!("--docker_socket={}", engine.socket());
-    let site = Site::of(Cluster::pair(&[], &[&socket]), "0.4");
+    let site = Site::of(Cluster::pair(&[], &[&socket]));
     let volumes = json!([
         { "containerPath": "data", "mode": "RW", "persistent": { "size": 16 } },
         { "containerPath": DATA, "mode": "RW", "hostPath": "data" },

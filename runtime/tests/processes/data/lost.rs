@@ -193,14 +193,19 @@ fn take_back_warns_if_no_instance_uses_the_recovered_volume() {
 }
 
 #[test]
-fn without_keep_volumes_the_preview_of_mark_gone_says_that_the_app_starts_empty() {
+fn without_a_keep_time_an_app_also_starts_empty_only_on_an_order() {
     let mut site = Site::start(2, &["--set=service.keep_volumes=0secs"]);
     let db = site.database("/db");
     site.power_off(db.host);
     site.until_output(&["why", "/db"], "unreachable since");
     let preview = site.output(&["mark-gone", &site.ip(db.host), "--dry-run"]);
-    assert!(preview.contains("restarts on an EMPTY"), "{preview}");
+    assert!(
+        preview.contains("waits until the host returns"),
+        "{preview}"
+    );
     (site.cluster).says(&["mark-gone", &site.ip(db.host), "--yes"]);
+    site.until_output(&["why", "/db"], "set-aside");
+    (site.cluster).says(&["volumes", "set-aside", &db.id, "--yes"]);
     until("the app has a new volume", || {
         (site.until_used("/db", 1).id != db.id).then_some(())
     });

@@ -33,7 +33,7 @@ fn with_site(name: &str, test: impl FnOnce(&Cluster, &Node, Value)) {
         return;
     }
     let site = Cluster::start(1, 1);
-    let service = site.service(&["--defaults=0.4"]);
+    let service = site.service(&[]);
     let (own, key) = certificate("shop", &["shop.test", "www.shop.test"]);
     let file = site.path("site.pem").display().to_string();
     fs::write(&file, own + &key).unwrap();
