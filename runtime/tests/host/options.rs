@@ -3,6 +3,7 @@
 mod case;
 mod comparison;
 mod compose;
+mod upgrade;
 
 use super::Host;
 use super::installed::{Builder, Registry};

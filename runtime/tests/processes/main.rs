@@ -17,6 +17,7 @@ mod loopback;
 mod many_tasks;
 mod masters;
 mod older_copy;
+mod one_behaviour;
 mod operator_api;
 mod operators;
 mod owner;
