@@ -255,9 +255,7 @@ impl Leading {
             return self.agents.is_removed(id);
         };
         // An unconfirmed report may be older than the launches of an earlier leader.
-        !self.agents.is_in_transition(id)
-            && !self.agents.is_outdated(id)
-            && !self.agents[index].has_unlisted_mounts
+        !self.agents.is_in_transition(id) && !self.agents[index].has_unlisted_mounts
     }
 
     /// The report for the scheduler that has published the directory. It takes time in proportion
