@@ -488,6 +488,7 @@ pub fn without_program(job: &Job) -> Job {
         catch_up: _,
         on_lost: _,
         on_preempted: _,
+        conventions: _,
         disabled,
         concurrent: _,
         is_async: _,

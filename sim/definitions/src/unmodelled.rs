@@ -24,7 +24,7 @@ pub(crate) fn of_app(app: &App, has_balancers: bool) -> Option<String> {
         accepted_roles: _, health_checks: _, every_agent: _, instances: _, role: _,
         readiness_checks: _, dependencies: _, labels: _, backoff: _, upgrade: _, kill_selection: _,
         unreachable: _, kill_grace: _, rollout: _, disk_constraints: _, has_group_role: _, pod: _,
-        naming: _, lifecycle: _,
+        naming: _, lifecycle: _, conventions: _,
         // It has a hint of its own.
         autoscale: _,
     } = app;
@@ -66,6 +66,7 @@ pub(crate) fn of_job(job: &Job) -> Option<String> {
         after: _, network: _, constraints: _, cpus: _, mem: _, disk: _, gpus: _, epsilon: _,
         retries: _, retry_delay: _, time_limit: _, catch_up: _, on_lost: _, disabled: _,
         concurrent: _, is_async: _, soft_error: _, high_priority: _, revocable: _, on_preempted: _,
+        conventions: _,
     } = job;
     let keys = [
         ("executor", !executor.is_empty()),

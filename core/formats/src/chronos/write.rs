@@ -66,6 +66,7 @@ pub fn definition(job: &Job, default_user: &str) -> Value {
         catch_up,
         on_lost,
         on_preempted,
+        conventions: _,
         disabled,
         concurrent,
         is_async,

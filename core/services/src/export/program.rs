@@ -203,6 +203,7 @@ impl App {
             routing: _,
             naming: _,
             lifecycle: _,
+            conventions: _,
             backup,
             pod,
         } = self;

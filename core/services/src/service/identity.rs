@@ -13,7 +13,6 @@ pub(super) use order::NumberOrder;
 
 use super::tasks::{Class, Condition};
 use super::{Context, Service};
-use crate::Config;
 use crate::api::{KillCause, Task};
 use crate::definition::{App, Definition};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -279,7 +278,7 @@ impl Service {
 
     /// The numbers for up to `count` instances that have neither a task nor a volume. `None` if
     /// the app's instances have no numbers.
-    pub(super) fn new_numbers(&self, count: usize, config: &Config) -> Option<Vec<u32>> {
+    pub(super) fn new_numbers(&self, count: usize) -> Option<Vec<u32>> {
         let mut used = if self.numbers_tasks() {
             self.held_numbers()
         } else if self.is_resident() {

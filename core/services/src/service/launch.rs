@@ -233,7 +233,7 @@ impl Service {
                 Some(Reason::UnfulfilledConstraint)
             }
         };
-        let numbers = self.new_numbers(count.min(before), &cx.shared.config);
+        let numbers = self.new_numbers(count.min(before));
         let count = numbers.as_ref().map_or(count.min(before), Vec::len);
         let mut numbers = numbers.into_iter().flatten();
         let numbered_volumes = self.numbers.of_volumes().len();

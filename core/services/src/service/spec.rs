@@ -69,6 +69,7 @@ pub fn needs(definition: &Definition, config: &Config) -> Needs {
         routing: _,
         naming: _,
         lifecycle: _,
+        conventions: _,
         backup: _,
     } = app;
     Needs {

@@ -1,6 +1,7 @@
 //! Tests opening the apps that release 0.4.0 has stored with its switch `defaults`.
 
 use super::*;
+use tepui_core::wire;
 use tepui_mesos_v1::{protobuf, v1};
 use tepui_workload::{ContainerKind, Conventions, Tmpfs, Volume, VolumeSource};
 

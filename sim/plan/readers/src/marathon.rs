@@ -277,6 +277,7 @@ impl App {
             backup: _,
             naming: _,
             lifecycle: _,
+            conventions: _,
         } = definition;
         if *instances > INSTANCES_MAX {
             return Err(format!("instances must be at most {INSTANCES_MAX}"));

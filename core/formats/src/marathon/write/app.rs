@@ -76,6 +76,7 @@ fn keys(json: &mut Object<'_>, app: &App, instances: u32, with_tepui: bool) {
         backup: _,
         naming: _,
         lifecycle: _,
+        conventions: _,
         // The function `secrets_and_roles` writes the following fields.
         secrets: _,
         limits: _,

@@ -52,6 +52,7 @@ fn keys(json: &mut Object<'_>, app: &App, assigned_ports: &[u16], with_tepui: bo
         backup: _,
         naming: _,
         lifecycle: _,
+        conventions: _,
         // The function `containers` writes the next two fields.
         ports: _,
         health_checks: _,
