@@ -185,7 +185,7 @@ impl RoomQuestion {
             } => {
                 let scheduler = FrameworkId::new(framework_id)?;
                 let id = PathId::parse(id)?;
-                of_app(export, capacity, &scheduler, &id, change)
+                of_app(capacity, &scheduler, &id, change)
             }
             RoomQuestion::Group {
                 framework_id,
@@ -197,7 +197,7 @@ impl RoomQuestion {
                     .iter()
                     .map(|id| PathId::parse(id))
                     .collect::<Result<Vec<_>, _>>()?;
-                let mut change = read_change(export, &scheduler, definition)?;
+                let mut change = read_change(definition)?;
                 capacity.keep_programs(&scheduler, &mut change, &replaced);
                 // A refusal is left to the capacity check.
                 let orphans = capacity.orphaned(&scheduler, &change).unwrap_or_default();
@@ -215,7 +215,7 @@ impl RoomQuestion {
                     let is_job = tepui_formats::is_job(definition);
                     let scheduler = question.scheduler(export, is_job)?;
                     if !is_job {
-                        let mut change = read_change(export, &scheduler, definition)?;
+                        let mut change = read_change(definition)?;
                         // The earlier definition's rolling update is not checked here. Only the
                         // capacity that it uses once it is deployed matters.
                         capacity.keep_programs(&scheduler, &mut change, &[]);
@@ -312,7 +312,6 @@ fn read_change(definition: &Value) -> Result<Change, Failure> {
 }
 
 fn of_app(
-    export: &Export,
     capacity: &mut Capacity<'_>,
     scheduler: &FrameworkId,
     id: &PathId,
