@@ -1,11 +1,9 @@
 use super::{read, shown, updated};
-use crate::marathon::read::new_app;
-use crate::{Hints, apps, job, write_app, write_job};
+use crate::{apps, job, write_app, write_job};
 use alloc::format;
 use alloc::string::{String, ToString};
 use serde_json::{Value, json};
 use tepui_core::time::Wall;
-use tepui_services::AppChange;
 use tepui_workload::Conventions;
 
 /// Every option but `command`, in spellings that differ from the canonical ones.
@@ -97,7 +95,7 @@ fn a_partial_update_changes_only_the_options_that_it_names() {
 fn conventions_are_read_back_as_they_are_written() {
     let app = read(&json!({ "image": "i", "conventions": "mesos" })).unwrap();
     assert_eq!(app.conventions, Some(Conventions::Mesos));
-    assert_eq!(crate::write_app(&app)["conventions"], "mesos");
+    assert_eq!(write_app(&app)["conventions"], "mesos");
     assert!(read(&json!({ "image": "i", "conventions": "podman" })).is_err());
 }
 

@@ -1,7 +1,7 @@
 //! Tests `publish`, `allowFrom` and `timeouts`.
 
 use super::*;
-use tepui_services::{PathId, Routing};
+use tepui_services::Routing;
 
 const KEYS: [&str; 3] = ["publish", "allowFrom", "timeouts"];
 

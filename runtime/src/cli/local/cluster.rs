@@ -2,7 +2,6 @@
 
 use super::ports::Ports;
 use super::{Flags, directory};
-use crate::cli::host::config::Role;
 use crate::cli::supervisor::{Component, READY_PAUSE, Supervisor, WATCH_PAUSE};
 use std::path::Path;
 use tepui_process::cli::{Failure, report};

@@ -144,6 +144,7 @@ fn without_program(app: &App) -> App {
         backup: None,
         naming: Naming::default(),
         lifecycle: tepui_services::Lifecycle::default(),
+        conventions: None,
     }
 }
 

@@ -6,7 +6,7 @@ use tepui_sim::machine::Spec;
 use tepui_sim::scenario::{Apps, apply};
 
 /// The path of each setting in a scenario, and its flag if that has a different name.
-const FLAGS: [(&str, &str); 18] = [
+const FLAGS: [(&str, &str); 19] = [
     ("master.log.heartbeat_interval", "log_heartbeat_interval"),
     ("master.log.lease_timeout", "log_lease_timeout"),
     ("master.log.election_timeout_min", "log_election_timeout"),

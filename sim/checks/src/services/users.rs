@@ -208,7 +208,6 @@ impl Deployers {
             && self.open.is_none()
             && let Some(view) = cx.leader().and_then(|leader| leader.app(task.app_id()))
             && view.deployment.is_none()
-            && let Some(leader) = cx.leader()
             && grace != view.definition.app.grace_period()
         {
             let found = format!("{task_id} is killed with the grace period {grace:?}");

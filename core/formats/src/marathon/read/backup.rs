@@ -3,7 +3,6 @@
 use super::{Field, from_label};
 use alloc::format;
 use core::time::Duration;
-use serde_json::Value;
 use tepui_services::{App, BackupPolicy, CalendarRetention, RestoreTest};
 
 /// The label that contains `backup` as JSON, for clients that fail on unknown keys.

@@ -31,12 +31,9 @@ pub use foreign::{Lenient, Shown, lenient, shown};
 pub use lifecycle::LIFECYCLE_LABEL;
 pub(crate) use naming::{ALIASES_LABEL, IDENTITY_LABEL, SEGMENTS_LABEL};
 pub(crate) use network::INTERNAL_LABEL;
-#[cfg(test)]
-pub(crate) use routing::apply as apply_routing;
 pub(crate) use routing::{ALL_GROUPS, ALLOW_FROM_LABEL, PUBLISH_LABEL, TIMEOUTS_LABEL};
 pub use update::{AppPatch, AppUpdate, app_update};
 pub use volumes::GroupContext;
-pub(crate) use volumes::has_only_volumes;
 
 use alloc::format;
 use alloc::vec::Vec;

@@ -29,7 +29,7 @@ pub struct GroupContext<'a> {
 }
 
 /// Whether a definition without members is a group, because it has only named volumes.
-pub(crate) fn has_only_volumes(definition: &Value) -> bool {
+pub(super) fn has_only_volumes(definition: &Value) -> bool {
     let is_of_group = |key: &String| {
         matches!(key.as_str(), "id" | "volumes" | "dependencies") || key.starts_with("x-")
     };

@@ -8,7 +8,7 @@ use crate::session::{API, Session};
 use crate::things::schedulers::Scheduler;
 use crate::world::Request;
 use std::io::Read;
-use tepui_api::change::{Change, Planned};
+use tepui_api::change::Change;
 use tepui_api::error::ErrorBody;
 use tepui_api::schedulers::AppsWithAlerts;
 use tepui_compose::Project;

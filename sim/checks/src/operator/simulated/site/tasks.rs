@@ -139,7 +139,7 @@ impl SiteOperator {
     }
 
     /// Checks that the owner of a volume may use it from now on.
-    fn start_using(&mut self, cx: &Context<'_>, key: &str, host: &str) -> Verdict {
+    fn start_using(&mut self, key: &str, host: &str) -> Verdict {
         let owner = owner_of_key(key);
         if let Some(last) = self.rows.last_host(&owner) {
             // The search after a rescue cannot find newer data on a host that is away.
@@ -191,7 +191,7 @@ impl SiteOperator {
                 && has_volume(cx, &host, &key) != Some(false)
                 && (self.rows.disks.contains_key(&key) || cx.reserved_on(&host).is_some())
             {
-                self.start_using(cx, &key, &host)?;
+                self.start_using(&key, &host)?;
             }
         }
         Ok(())
@@ -291,7 +291,7 @@ impl SiteOperator {
                 return Err(("site.no-two-writers-without-consent", found));
             }
             if *is_current {
-                self.start_using(cx, key, host)?;
+                self.start_using(key, host)?;
             }
         }
         let mut running = Running {
