@@ -94,7 +94,7 @@ async fn serve(
     let manager = flags.manager(&security, &ports)?;
     serving.spawn(perform_duties(manager.clone()));
     serving.spawn(store(files.clone(), manager.clone(), ports.leader.clone()));
-    let peers = peers(flags, &ports, &manager, from_masters.clone())?;
+    let peers = peers(&ports, &manager, from_masters.clone());
     serving.spawn(peers.guard.clone().run());
     #[cfg(feature = "zookeeper")]
     if let Some(bridge) = flags.bridge()? {
@@ -189,12 +189,11 @@ async fn wrong_cluster(
 /// Builds the handler for connections that use Tepui's native protocol instead of HTTP. They come
 /// from agents, schedulers and other masters.
 fn peers(
-    flags: &Flags,
     ports: &MasterPorts,
     manager: &AccessManager,
     from_masters: mpsc::Sender<Input>,
-) -> Result<MasterPeers, Failure> {
-    Ok(MasterPeers {
+) -> MasterPeers {
+    MasterPeers {
         node: ports.node.clone(),
         from_masters,
         agents: ports.agents.clone(),
@@ -206,7 +205,7 @@ fn peers(
         own: Runtime::current(),
         old_nodes: Arc::default(),
         guard: peer_guard(ports, manager),
-    })
+    }
 }
 
 fn peer_guard(ports: &MasterPorts, manager: &AccessManager) -> PeerGuard {

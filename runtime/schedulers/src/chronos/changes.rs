@@ -17,7 +17,7 @@ use tepui_core::access::{Action, Object};
 use tepui_core::ids::TaskId;
 use tepui_core::time::Wall;
 use tepui_formats::chronos::read;
-use tepui_jobs::{Done, Job, JobName, Orphans, Post, Request, format_utc};
+use tepui_jobs::{Done, Job, JobName, Orphans, Post, Request, Trigger, format_utc};
 
 /// The maximum number of jobs in one request. It is limited because the scheduler is blocked while
 /// it stores them.
@@ -207,20 +207,4 @@ async fn post_many(api: &Api, body: Bytes, hints: Hints) -> Result<Request, Refu
         Ok(Request::Post(posts?))
     })
     .await
-}
-
-#[test]
-fn only_a_one_off_command_may_have_on_preempted_during_an_upgrade() {
-    let setting = |mut posted: Value| {
-        posted["name"] = json!("a");
-        posted["command"] = json!("true");
-        posted["retries"] = json!(0);
-        let (job, _) = tepui_formats::job(&posted, Wall(0)).unwrap();
-        newest_setting(&job)
-    };
-    let child = json!({ "parents": ["b"], "onPreempted": "fail" });
-    assert_eq!(setting(child), Some("onPreempted"));
-    let one_off = json!({ "manual": true, "onPreempted": "fail" });
-    assert_eq!(setting(one_off), None);
-    assert_eq!(setting(json!({ "parents": ["b"] })), None);
 }

@@ -8,7 +8,7 @@ mod site;
 mod troubled;
 mod uncertainties;
 
-use crate::{Flags, copy, rehearse};
+use crate::{Flags, rehearse};
 use clap::Parser;
 use serde_json::{Value, json};
 use std::ffi::OsString;

@@ -3,7 +3,7 @@
 
 use super::super::{dry_run, request};
 use super::refusal;
-use crate::failure::{Failure, code};
+use crate::failure::Failure;
 use crate::session::{API, Session};
 use crate::things::schedulers::Scheduler;
 use crate::world::Request;
