@@ -285,7 +285,7 @@ fn framework_away(cluster: &Cluster, now: Moment, found: &mut Finder) {
             text += &format!(
                 ". If a restore of the masters has replaced it, `{}` frees its resources and \
                  volumes",
-                command(["teardown", &framework.id.to_string()])
+                command(["teardown", framework.id.as_ref()])
             );
         }
         let at = (

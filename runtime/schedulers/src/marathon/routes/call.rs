@@ -149,7 +149,7 @@ impl Call {
             .status()
             .has_nodes_before(wire::OF_0_4 + 1)
         {
-            self.refuse_new_segments(change.clone(), force).await?;
+            self.refuse_new_settings(change.clone(), force).await?;
         }
         let request = PendingRequest {
             change,
@@ -199,9 +199,9 @@ impl Call {
         Ok(changed)
     }
 
-    /// Refuses a change that gives an app its first segments. An agent of release 0.4.0 would
-    /// connect the app to its whole group.
-    async fn refuse_new_segments(&self, change: PendingChange, force: bool) -> Result<(), Error> {
+    /// Refuses a change that gives an app its first segments, or makes it optional. Release 0.4.0
+    /// would connect the app to its whole group, and let it fail deployments.
+    async fn refuse_new_settings(&self, change: PendingChange, force: bool) -> Result<(), Error> {
         let preview = PendingRequest {
             change,
             force,
@@ -221,6 +221,16 @@ impl Call {
                     "{} cannot have segments, which separate the networks of a Compose file, while \
                      a node of release 0.4.0 would ignore them. Upgrade all masters, agents and \
                      instances of `tepui service` first",
+                    app.id
+                );
+                return Err(Error::invalid_at("/", text));
+            }
+            let [before, after] = [&app.before, &app.after]
+                .map(|version| version.iter().any(|one| one.app.lifecycle.is_optional));
+            if after && !before {
+                let text = format!(
+                    "{} cannot be optional, as with `required: false` in a Compose file, while a \
+                     node of release 0.4.0 would ignore that. Upgrade all nodes first",
                     app.id
                 );
                 return Err(Error::invalid_at("/", text));
