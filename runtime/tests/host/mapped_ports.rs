@@ -196,6 +196,13 @@ fn the_short_port_is_internal_in_a_new_cluster() {
     }
 }
 
+fn last_offered_port(cluster: &SecureCluster) -> u16 {
+    let agents = cluster.operator().get(cluster.master(), "/slaves").json();
+    let range = agents["slaves"][0]["resources"]["ports"].as_str().unwrap();
+    let (_, last) = range.trim_end_matches(']').rsplit_once('-').unwrap();
+    last.parse().unwrap()
+}
+
 #[test]
 fn a_long_mapping_is_internal_unless_it_is_fixed_or_opened() {
     let name = "a_long_mapping_is_internal_unless_it_is_fixed_or_opened";
@@ -212,7 +219,7 @@ fn a_long_mapping_is_internal_unless_it_is_fixed_or_opened() {
             app["container"] = json!({ "type": "MESOS", "portMappings": [
                 { "containerPort": 3000, "hostPort": 0 },
                 { "containerPort": 3000, "hostPort": 0, "internal": false },
-                { "containerPort": 3000, "hostPort": 31_999 },
+                { "containerPort": 3000, "hostPort": last_offered_port(&mesh.cluster) },
             ] });
             app["healthChecks"] =
                 json!([{ "protocol": "TCP", "intervalSeconds": 1, "delaySeconds": 0 }]);
