@@ -151,9 +151,6 @@ impl Containers {
                     let values = serde_json::from_slice(&answer.body);
                     return values.map_err(|_| String::from("the leader's answer is invalid"));
                 }
-                // Treat 404 as no secrets: masters of earlier releases do not store secrets, and
-                // lack this endpoint.
-                Ok(answer) if answer.status == StatusCode::NOT_FOUND => return Ok(Values::new()),
                 Ok(answer) if answer.status == StatusCode::GONE => {
                     return Err(NEW_LEADER.into());
                 }

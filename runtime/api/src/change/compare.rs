@@ -92,7 +92,7 @@ pub(super) fn settings(app: &App, written: &Value) -> Value {
 const COMPARED_TIMES: usize = 50;
 
 /// What a preview needs beside a job's current definition: the schedule as it was posted, and the
-/// scheduler's defaults. A scheduler of release 0.3.0 does not report it.
+/// scheduler's defaults.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Basis {

@@ -13,7 +13,7 @@ use tepui_services::App;
 
 /// The maximum number of volumes that one change can delete. Each needs a separate request.
 const DELETED_MAX: usize = 100;
-/// A scheduler of 0.3.0 keeps a replaced volume for at least a day, whatever `--keep_volumes` says.
+/// A replaced volume that expires is kept for at least a day, whatever `--keep_volumes` says.
 const REPLACED_SECONDS_MIN: f64 = 86_400.0;
 
 pub(super) fn plan_backup(name: &str, is_named: bool) -> Plan {

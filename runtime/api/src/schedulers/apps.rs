@@ -446,7 +446,7 @@ report! {
         pub failing: Option<Vec<String>> => "failing" if some,
         pub volume_alerts: Option<Vec<VolumeAlert>> => "volumeAlerts" if some,
         pub data_warnings: Option<Vec<DataWarning>> => "dataWarnings" if some,
-        /// Listed apart, because release 0.3.0 raises an alarm for each of the `data_warnings`.
+        /// Listed apart, because each of the `data_warnings` raises an alarm.
         pub data_notes: Option<Vec<DataWarning>> => "dataNotes" if some,
         pub routing_alerts: Option<Vec<RoutingAlert>> => "routingAlerts" if some,
     }

@@ -35,7 +35,7 @@ pub(crate) fn cancel(row: &OperationRow, done: &str, force: bool) -> Call {
 /// All operations of the scheduler that the caller may see.
 ///
 /// # Errors
-/// If the scheduler refuses the call. Release 0.3.0 has no such route.
+/// If the scheduler refuses the call.
 pub fn list(to: &mut Connection<'_>) -> Result<Vec<OperationRow>, Stop> {
     let [reply] = to.ask([call(None)])?;
     Ok(read(reply, None, &to.scheduler().framework_id)?)

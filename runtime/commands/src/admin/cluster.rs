@@ -171,7 +171,7 @@ impl Security {
     }
 
     fn enable(&self, session: &mut Session<'_, '_>, new: &NewAuthority) -> Result<(), Failure> {
-        let question = "Start securing the cluster? Earlier releases cannot run it afterwards.";
+        let question = "Start securing the cluster?";
         self.how.confirm(session, question.into())?;
         let issued: Issued = session.call(api::ENABLE, Some(new))?;
         let token = credentials::parse(&issued.token, "the leader's token")?;

@@ -110,8 +110,7 @@ pub fn one(session: &mut Session<'_, '_>, start: &str) -> Result<OperationRow, F
     }
 }
 
-/// Describes each running operation about the app's volumes. A scheduler of an earlier release has
-/// none, so a failure is ignored.
+/// Describes each running operation about the app's volumes. A failure is ignored.
 pub fn of_app(session: &mut Session<'_, '_>, view: &AppDetail) -> Vec<String> {
     let filter = format!("state=running {}", term("subject", '=', &view.app.id));
     let list = path(KIND.path, &ListRequest::first(&filter, LIMIT_MAX));

@@ -7,7 +7,7 @@ use crate::text::{cpus, mib};
 use tepui_usage_history::AppUsage;
 
 /// Adds an app's current usage, its restarts, and advice on its requests. Adds nothing if they are
-/// not available, as with masters of an earlier release: the rest is still worth showing.
+/// not available: the rest is still worth showing.
 pub fn add(session: &mut Session<'_, '_>, of: &Scheduler, id: &str, facts: &mut Facts) {
     let Ok(usage) = session.view::<AppUsage>(&of.path("usage", id)) else {
         return;

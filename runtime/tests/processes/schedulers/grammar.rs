@@ -11,7 +11,12 @@ fn app(id: &str) -> Value {
 
 fn start() -> (Cluster, impl Sized) {
     let site = Cluster::start(1, 1);
-    let service = site.service(&["--task_min_uptime=0", "--mesos_role=apps"]);
+    let flags = [
+        "--task_min_uptime=0",
+        "--mesos_role=apps",
+        "--keep_volumes=0secs",
+    ];
+    let service = site.service(&flags);
     (site.masters[0].api).until("/tepui/v1/apps", "the scheduler is found", |_| true);
     (site, service)
 }

@@ -207,14 +207,6 @@ impl Replaced {
         let mut effects = vec![format!(
             "The volume {id} on {place} is replaced. It {retention}"
         )];
-        if self.absence.is_some() && self.keep_seconds.is_some() {
-            // A scheduler of 0.3.0 may not have noticed yet that the host is down.
-            effects.push(format!(
-                "Its host does not respond: to be sure that the volume never expires, run `{}` \
-                 afterwards.",
-                command(["volumes", "set-aside", id])
-            ));
-        }
         match &self.absence {
             _ if !self.has_task => {}
             Some(state) => effects.push(format!(

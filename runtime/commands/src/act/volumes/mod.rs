@@ -245,8 +245,7 @@ pub(super) fn require_retention(
 /// Lists the app's volumes that remain after its attached volumes were wiped. They may be the only
 /// copy of earlier data, so the user decides whether to delete them.
 pub fn name_others(session: &mut Session<'_, '_>, framework: Option<&str>, app: &str) {
-    // Ignore errors: the app is already destroyed, and schedulers of earlier releases cannot list
-    // volumes.
+    // Ignore errors: the app is already destroyed.
     let Ok(mut service) = Service::named(session, framework) else {
         return;
     };
