@@ -8,7 +8,7 @@ use super::installed::Registry;
 use crate::support::framework::{Framework, default_executor, little, task};
 use crate::support::needs::{apart, available};
 use crate::support::secure::SecureCluster;
-use crate::support::{puppet, until};
+use crate::support::{http_json, puppet, until};
 use serde_json::{Value, json};
 use std::fs::{self, Permissions};
 use std::io::{Read, Write};
@@ -95,6 +95,18 @@ fn tasks_reach_only_the_name_server_of_the_metadata_service() {
     framework.launch(&[fetching]);
     let failed = framework.until("fetching", "TASK_FAILED").to_string();
     assert!(failed.contains("is a cloud's metadata service"), "{failed}");
+}
+
+/// The agent only loads its programs here. Nothing connects to the default addresses.
+#[test]
+fn the_kernel_accepts_the_default_addresses() {
+    let name = "the_kernel_accepts_the_default_addresses";
+    if apart(module_path!(), name, "") {
+        let host = Host::start(&[]);
+        let flags = http_json(host.agent(), "/flags").unwrap();
+        let missing = flags["flags"]["no_isolation"].to_string();
+        assert!(!missing.contains("metadata"), "{missing}");
+    }
 }
 
 #[test]

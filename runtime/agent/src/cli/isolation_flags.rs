@@ -26,6 +26,9 @@ pub(crate) enum TaskUsers {
     Root,
 }
 
+/// The kernel refuses a BPF program that is too long, and then no address would be blocked.
+const METADATA_ADDRESSES_MAX: usize = 32;
+
 /// The minimum interval between disk measurements, so that they cannot keep a CPU busy.
 const WATCH_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
@@ -125,11 +128,16 @@ impl IsolationFlags {
     }
 
     /// The addresses from which the agent itself downloads nothing for tasks.
-    pub(super) fn blocked_addresses(&self) -> BlockedAddresses {
-        if self.no_isolation.contains(&Isolator::Metadata) {
-            return BlockedAddresses::default();
+    pub(super) fn blocked_addresses(&self) -> Result<BlockedAddresses, String> {
+        if self.metadata_addresses.len() > METADATA_ADDRESSES_MAX {
+            return Err(format!(
+                "--metadata_addresses: list at most {METADATA_ADDRESSES_MAX} addresses"
+            ));
         }
-        BlockedAddresses::with_metadata(&self.metadata_addresses)
+        if self.no_isolation.contains(&Isolator::Metadata) {
+            return Ok(BlockedAddresses::default());
+        }
+        Ok(BlockedAddresses::with_metadata(&self.metadata_addresses))
     }
 
     /// Probes which isolation features the host supports, and logs the missing ones.

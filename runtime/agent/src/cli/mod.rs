@@ -313,8 +313,8 @@ impl Flags {
     ) -> Result<Settings, Failure> {
         let config = self.config();
         let flags = &self.isolation;
+        let blocked = flags.blocked_addresses().map_err(Failure::usage)?;
         let isolation = flags.isolation(&self.containers, work_dir, &run_dir, privacy.hidden);
-        let blocked = flags.blocked_addresses();
         let roots = self
             .containers
             .roots(&isolation, work_dir, &self.disk, &blocked);

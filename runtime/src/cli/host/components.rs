@@ -180,8 +180,9 @@ impl Host {
             }
         }
         if role == Role::Agent {
-            // Tasks must read neither the master's files nor the operator's credentials.
-            let settings = tepui_commands::daily::settings().filter(|directory| directory.is_dir());
+            // Tasks must read neither the master's files nor the operator's credentials, even
+            // if the operator logs in only later.
+            let settings = tepui_commands::daily::settings();
             let hidden = [&self.directory].into_iter().chain(&settings);
             let flags = hidden.map(|directory| format!("--hidden_paths={}", directory.display()));
             component.arguments.extend(flags);
