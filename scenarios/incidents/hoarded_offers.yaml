@@ -1,9 +1,13 @@
-# What breaks: a framework keeps every offer that it does not use. By default offers never expire.
+# What breaks: a framework keeps every offer that it does not use. In Mesos, offers never expire.
 # What must hold: an app can still scale up.
 cluster:
   masters: 3
   agents: 4
-  master: { leading: { offer_timeout: 10s } } # fix
+  master:
+    leading:
+      hold_timeout: null
+      offer_timeout:
+        10s # fix
 workload:
   - service: { name: greedy, instances: 1 }
   - apps: { definitions: [{ id: /web, cmd: ./web, instances: 2 }] }

@@ -5,7 +5,10 @@ cluster:
   masters: 1
   agents: 1
   resources: "cpus:4;mem:8192;disk:1000"
-  master: { leading: { hold_timeout: 5min } } # fix
+  master:
+    leading:
+      hold_timeout:
+        5min # fix
 workload:
   - batch:
       name: small

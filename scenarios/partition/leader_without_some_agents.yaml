@@ -1,7 +1,8 @@
 # What breaks: half of the agents are cut off from the leader. Later a third are cut off from the
 # next leader, and then a quarter, each in one direction. All agents reach the other masters.
 # What must hold: each leader hands over once, and no task is disturbed.
-cluster: { masters: 3, agents: 12 }
+# A cut in one direction takes longer to notice than five pings of 3 s, so the pings are Mesos'.
+cluster: { masters: 3, agents: 12, master: { leading: { agent_ping_timeout: 15s } } }
 workload:
   - service: { name: web, instances: 12 }
 faults:

@@ -2,7 +2,10 @@
 # few seconds, then two of them for a long time, and finally most agents lose power.
 # What must hold: no other master would reach many more agents, so the first leader stays. It marks
 # the agents that do not respond as unreachable.
-cluster: { masters: 3, agents: 12 }
+cluster:
+  masters: 3
+  agents: 12
+  master: { leading: { agent_ping_timeout: 15s, mass_failure_timeout: null } }
 workload:
   - service: { name: web, instances: 24 }
 faults:

@@ -61,7 +61,7 @@ fn tasks_use_only_their_own_files(cluster: &SecureCluster) {
     for file in &files {
         assert!(file.exists(), "{}", file.display());
         let file = file.display();
-        let line = format!("cat {file} || cat /proc/self/root/{file} || ln {file} link");
+        let line = format!("cat {file} || cat /proc/self/root{file} || ln {file} link");
         let refused = other.run(&format!("({line}) > /dev/null 2>&1 || echo refused"));
         assert_eq!(refused, "refused", "{file}");
     }

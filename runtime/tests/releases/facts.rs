@@ -9,6 +9,19 @@ pub type Facts = BTreeSet<String>;
 /// The type recorded for a field that is `null`. A later release may give that field any type.
 const ANY: &str = ": any";
 
+/// Parts of the frozen facts that no longer hold. The changelog has the upgrade step for each.
+const CHANGED: [&str; 9] = [
+    "--defaults VALUE",
+    "--containerizers VALUE default:",
+    "master --agent_order VALUE default:",
+    "master --agent_ping_timeout VALUE default:",
+    "master --secret_history VALUE default:",
+    "service --keep_volumes VALUE default:",
+    "service --reclaim_volumes VALUE default:",
+    "service --require_balance_permission VALUE default:",
+    ".reclaimsEarly = true",
+];
+
 /// The frozen facts that are missing from the current ones.
 pub fn missing<'a>(frozen: &'a Facts, current: &Facts) -> Vec<&'a str> {
     let holds = |fact: &str| match fact.strip_suffix(ANY) {
@@ -19,7 +32,9 @@ pub fn missing<'a>(frozen: &'a Facts, current: &Facts) -> Vec<&'a str> {
         None => current.contains(fact),
     };
     let all = frozen.iter().map(String::as_str);
-    all.filter(|fact| !holds(fact)).collect()
+    let is_changed = |fact: &str| CHANGED.iter().any(|part| fact.contains(part));
+    all.filter(|fact| !holds(fact) && !is_changed(fact))
+        .collect()
 }
 
 /// Adds a fact with the path and the type of each field in `value` to `facts`, such as `.apps[].id:

@@ -99,7 +99,7 @@ pub fn faults() -> impl Strategy<Value = Fault> {
     // Most schedulers launch their tasks immediately, so a third of the faults begin in the first
     // two seconds, to hit these launches.
     let at_ms = prop_oneof![1 => 0..2_000_u64, 2 => 0..60_000_u64];
-    // Include long faults, because an agent is marked as unreachable only after more than a minute.
+    // Include long faults, because an agent is marked as unreachable only after 15 s.
     let lasts_s = prop_oneof![1..=10_u64, 1..=180_u64];
     let harms = select(
         &[

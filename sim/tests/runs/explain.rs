@@ -12,6 +12,7 @@ const CLUSTER: &str = "
 cluster:
   masters: 3
   agents: 4
+  agent_order: random
   master: { leading: { agent_ping_timeout: 1s, max_agent_ping_timeouts: 3 } }
 workload: [ service: { name: web, instances: 8 } ]
 ";

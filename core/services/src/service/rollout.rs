@@ -304,7 +304,7 @@ impl Service {
 
     /// Whether a deployment continues if it fails in this app.
     pub fn is_optional(&self) -> bool {
-        // A restart for a changed secret must fail, or it would be requested again for ever.
+        // A restart for a changed secret must fail, or it would be requested again forever.
         let has_new_secrets = self.is_replacing_tasks() && self.is_secret_restart();
         let active = self.active.as_ref();
         active.is_some_and(|active| active.app.lifecycle.is_optional) && !has_new_secrets

@@ -1,4 +1,4 @@
-//! What a task gets where its definition is silent.
+//! What a task gets unless its definition says otherwise.
 
 use core::time::Duration;
 use serde::{Deserialize, Serialize};

@@ -182,7 +182,8 @@ impl Cluster {
             features: Vec::new(),
         };
         let settings = &mut cluster.empty.settings;
-        settings.agent_ping_timeout = Duration::from_secs(3);
+        // A case starts when its lost hosts are marked unreachable, even if they are the majority.
+        settings.mass_failure_timeout = None;
         settings.region = Some("home".into());
         let hosts = 3 + rng.below(3) as usize;
         for number in 0..hosts {

@@ -104,6 +104,11 @@ impl Cluster {
     pub fn start_master(&mut self, index: usize, ids: &[usize], work_dir: &Path) {
         let mut command = tepui();
         command.arg("master").args(&self.master_flags);
+        // A test that shortens the pings wants to lose an agent, which may be its only one.
+        let sets_pings = |flag: &String| flag.starts_with("--agent_ping_timeout");
+        if self.master_flags.iter().any(sets_pings) {
+            command.env("TEPUI_MASS_FAILURE_TIMEOUT", "none");
+        }
         if !ids.is_empty() {
             command.arg(format!("--id={}", index + 1));
             command.arg(format!("--masters={}", self.members(ids)));

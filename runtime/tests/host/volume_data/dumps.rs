@@ -16,7 +16,7 @@ fn shop(image: &str, is_named: bool, load: &str) -> Value {
             "cd {DATA}; test ! -e dump || exit 1; test -e rows || echo first >rows; \
              trap exit TERM; sleep 600 & wait"
         ),
-        "health": { "cmd": format!("test -s {DATA}/rows"), "intervalSeconds": 1 },
+        "health": { "cmd": format!("test -s {DATA}/rows") },
         "volumes": [{ "path": DATA, "size": 16 }],
     });
     let mut backup = json!({

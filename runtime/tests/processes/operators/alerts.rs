@@ -258,7 +258,10 @@ fn frameworks_that_do_not_answer_raise_alerts() {
     if !available(&["prometheus"]) {
         return;
     }
-    let mut cluster = Cluster::pair(&["--agent_ping_timeout=10mins"], &[]);
+    let mut cluster = Cluster::pair(
+        &["--agent_ping_timeout=10mins", "--offer_timeout=none"],
+        &[],
+    );
     let watchers = Watchers::of(&cluster);
     let agent = cluster.agent_id();
     let mut deaf = super::subscribe(&cluster);

@@ -183,7 +183,8 @@ fn a_running_host_is_removed_only_if_its_tasks_and_volumes_can_go() {
     cluster.hosts[successor].until_ready();
     agent(&cluster, "two");
     for name in ["two", &ip] {
-        cluster.says(&["drain", name, "--dry-run"]);
+        let preview = cluster.run(&["drain", name, "--dry-run"]).stdout;
+        contains(&String::from_utf8_lossy(&preview), "Would drain");
         contains(&cluster.says(&["agents", name]), "two: ");
     }
     tasks(&cluster, 0, "/web", 1);

@@ -304,6 +304,7 @@ impl Users for Deployers {
             launch_timeout: self.launch_timeout,
             min_uptime: self.settings.min_uptime,
             keep_volumes: adaptive::KEEP_VOLUMES * u32::from(self.settings.adaptive),
+            reclaim: tepui_services::Reclaim::Always,
             ..Config::default()
         }
     }

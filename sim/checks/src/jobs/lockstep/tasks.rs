@@ -193,6 +193,7 @@ pub(super) fn check_contents(
     task: &TaskInfo,
     offer: Arc<Offer>,
 ) -> Result<(), Broken> {
+    let has_image = job.container.iter().any(|own| own.image.is_some());
     let mut spec = TaskSpec {
         name: format!("ChronosTask:{}", job.name),
         fetch: job.fetch.clone(),
@@ -200,6 +201,8 @@ pub(super) fn check_contents(
         network: job.network.clone(),
         time_limit: job.time_limit,
         secrets: job.secrets.clone(),
+        kill_grace: has_image.then_some(std::time::Duration::from_secs(10)),
+        conventions: tepui_workload::Conventions::Docker,
         ..TaskSpec::default()
     };
     spec.fetch
@@ -226,6 +229,14 @@ pub(super) fn check_contents(
         ("CHRONOS_JOB_RUN_TIME", run.due.0.to_string()),
         ("CHRONOS_JOB_RUN_ATTEMPT", run.failures.to_string()),
     ] {
+        // An image has its own meaning for `HOST`, so the job's value wins, and then the image's.
+        if name == "HOST" && has_image {
+            let mut variables = job.environment.iter();
+            if variables.any(|(own, _)| own == name) || job.secrets.variables.contains_key(name) {
+                continue;
+            }
+            spec.default_variables.push(name.to_owned());
+        }
         // The job's own variables and secrets must not override these variables.
         spec.secrets.variables.remove(name);
         spec.command.environment.retain(|(own, _)| own != name);

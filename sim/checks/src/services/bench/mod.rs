@@ -136,6 +136,7 @@ impl Bench {
             launch_timeout: seconds(40, 70),
             reservation_timeout: seconds(10, 25),
             keep_volumes: seconds(2 * 3_600, 40 * 3_600),
+            reclaim: tepui_services::Reclaim::Always,
             framework: Some(framework(&role)),
             role,
             ..Config::default()

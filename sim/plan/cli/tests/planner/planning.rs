@@ -207,7 +207,7 @@ fn what_does_not_fit_is_bought_as_suggested() {
     let (status, page) = ask(&format!("fit --cluster c.yaml --shape {unique}"));
     assert_eq!(status, 2);
     assert!(
-        page.contains(&format!("--headroom-shape {unique}")),
+        page.contains(&format!("--headroom-shape '{unique}'")),
         "{page}"
     );
     // The page must not suggest to move tasks to make room, because that command ignores
