@@ -80,7 +80,8 @@ fn outcome(directory: &Path, run: &dyn Fn(&[&str]) -> Output) -> Outcome {
         String::from_utf8(output.stdout).unwrap()
     };
     let rows = |words: &[&str]| -> Vec<Value> {
-        serde_json::from_str(&says(&[words, &["--json"]].concat())).unwrap()
+        let text = says(&[words, &["--json"]].concat());
+        text.lines().map(|line| line.parse().unwrap()).collect()
     };
     let logged = |app: &str| String::from_utf8(run(&["logs", app]).stdout).unwrap();
     let runs_on = |app: &str, agent: &str| {

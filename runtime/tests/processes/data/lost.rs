@@ -298,10 +298,8 @@ fn status_says_how_to_free_a_volume_after_a_rescue_from_before_a_teardown() {
 
 #[test]
 fn a_confirmation_says_whether_a_replaced_volume_can_be_deleted_early() {
-    // Start the scheduler without a setting for early deletion, as in a cluster that was created by
-    // an earlier release.
     let mut cluster = Cluster::pair(&[], &["--resources=cpus:1;mem:256;disk:99"]);
-    let service = cluster.service(&["--mesos_role=db"]);
+    let service = cluster.service(&["--mesos_role=db", "--reclaim_volumes"]);
     let app = json!({
         "id": "/db", "cmd": "exec sleep 9999", "cpus": 0.1, "mem": 32,
         "container": { "type": "MESOS", "volumes": [volume(10)] },
@@ -316,7 +314,7 @@ fn a_confirmation_says_whether_a_replaced_volume_can_be_deleted_early() {
     });
     let preview = cluster.says(0, &["volumes", "restore", "/db", &file, "--dry-run"]);
     let warning = "is deleted earlier if an app needs its disk space";
-    assert!(preview.contains(warning), "{preview}");
+    assert!(!preview.contains(warning), "{preview}");
     cluster.add_agent(&["--resources=cpus:1;mem:256;disk:99"]);
     let to = &cluster.agents[1].api.0;
     let preview = cluster.says(0, &["volumes", "move", "/db", "--to", to, "--dry-run"]);

@@ -219,9 +219,9 @@ fn a_host_that_joins_as_a_master_gets_the_settings_of_the_cluster() {
     let mut cluster = SecureCluster::start(&own);
     let second = cluster.join("master", &["--set=master.mass_failure_timeout=1mins"]);
     let file = |host: usize| fs::read_to_string(cluster.hosts[host].path("node.toml")).unwrap();
-    contains(&file(0), "mass_failure_timeout = \"10mins\"");
+    assert!(!file(0).contains("mass_failure_timeout"));
     for line in [
-        "agent_ping_timeout = \"3secs\"",
+        "mesos_role = \"batch\"",
         "max_agent_ping_timeouts = 7",
         "mass_failure_timeout = \"1mins\"",
         "keep_volumes = \"2days\"",
@@ -229,7 +229,7 @@ fn a_host_that_joins_as_a_master_gets_the_settings_of_the_cluster() {
         contains(&file(second), line);
     }
     let flags = cluster.operator().get(&cluster.leader(), "/flags").json();
-    assert_eq!(flags["flags"]["agent_failover_timeout"], "auto");
+    assert_eq!(flags["flags"]["agent_ping_timeout"], "3secs");
 }
 
 #[test]

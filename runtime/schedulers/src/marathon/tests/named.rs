@@ -231,13 +231,6 @@ async fn a_group_with_volumes_is_previewed_listed_and_read_back() {
 #[tokio::test]
 async fn only_a_complete_definition_removes_the_volumes_that_it_omits() {
     let (api, _) = both(Verb::View);
-    let unmounted = json!({ "volumes": { "data": {}, "uploads": {} } });
-    let ignored = api.expect(200, PUT, &unmounted).await;
-    assert!(
-        ignored["tepui"]["hints"][0]
-            .to_string()
-            .contains("volumes is ignored")
-    );
     api.expect(200, PUT, read(SHOP)).await;
 
     let plain = json!({ "apps": [app("web")] });

@@ -111,7 +111,7 @@ async fn a_shared_domain_reveals_nothing_of_its_owner() {
         "domain": "www.example", "path": "/shop", "tcpPort": null, "http2": true,
         "allowHttp": false, "certificateSecret": "bank/tls", "acmeThumbprint": null, "servers": [],
     });
-    let expected = json!({ "routes": [route], "notReady": [], "drainSeconds": 90 });
+    let expected = json!({ "routes": [route], "notReady": [], "drainSeconds": 90, "realIp": true });
     assert_eq!(listed["apps"][1]["routing"], expected);
 
     for path in [
