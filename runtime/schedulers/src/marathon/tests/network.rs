@@ -26,11 +26,14 @@ pub(super) struct Scheduler {
 
 impl Scheduler {
     pub(super) fn start(settings: Settings) -> Scheduler {
+        Scheduler::on(Api::instance(), settings)
+    }
+
+    fn on(instance: Instance<Services>, settings: Settings) -> Scheduler {
         let settings = Settings {
             framework_name: "marathon".into(),
             ..settings
         };
-        let instance = Api::instance();
         let router = crate::marathon::start(instance.clone(), settings);
         Scheduler { instance, router }
     }
@@ -301,8 +304,7 @@ async fn segments_are_refused_while_a_node_would_ignore_them() {
         let rng = Rng::from_seed(1, "api");
         let services = Services::restore(&Config::default(), now, 1, rng, &Entries::new());
         let instance = alone_with_version("leader:8080", services.unwrap(), Some(oldest));
-        let router = crate::marathon::start(instance.clone(), Settings::default());
-        let api = Scheduler { instance, router }.api(Identity::open());
+        let api = Scheduler::on(instance, Settings::default()).api(Identity::open());
         api.expect(200, "PUT /v2/network", json!({})).await;
         api.expect(201, "POST /v2/apps", on_network("/shop/web"))
             .await;
