@@ -97,8 +97,8 @@ fn without_marks_two_histories_stop_the_leader_until_one_is_discarded() {
     assert_eq!(read(&cluster), 1.0, "nobody is there who could notice");
     write(&cluster, 50);
     cluster.masters[1].start();
-    // Whichever master notices first, its message has this advice.
-    until_logged(&cluster, "Keep one history");
+    // Whichever master notices first, its message has these words.
+    until_logged(&cluster, "has learned another value at position");
 
     // Follow the advice in the error message, and discard one of the two histories.
     for master in &mut cluster.masters {
