@@ -5,6 +5,7 @@ use super::docker::docker;
 use super::images::{container, image, is_possible};
 use super::installed::Registry;
 use super::{Host, sandboxes, through};
+use crate::support::cluster::Cluster;
 use crate::support::framework::{Framework, default_executor, little, task};
 use crate::support::needs::{available, is_root};
 use crate::support::until;
@@ -111,7 +112,9 @@ fn for_each_kind(check: fn(&Host, &mut Framework, &Kind)) {
     if !is_possible() || !available(&["dockerd", "setpriv"]) {
         return;
     }
-    let not_root = Host::start_with(|agent| as_ordinary_user(&agent), &[]);
+    let mut cluster = Cluster::with_masters(1, &["--open_to=user:65534"]);
+    cluster.add_agent_with(|agent| as_ordinary_user(&agent), &[super::RESOURCES]);
+    let not_root = Host(cluster);
     on(&not_root, &[Kind::new("not-root", None)]);
     let registry = Registry::start();
     let image = image(&registry);

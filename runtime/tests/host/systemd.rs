@@ -25,7 +25,8 @@ impl Service {
             return None;
         }
         let host = SystemdHost::boot("host", layout)?;
-        let cluster = Cluster::with_masters(1, &[]);
+        // One test runs the agent as this user.
+        let cluster = Cluster::with_masters(1, &["--open_to=user:daemon"]);
         host.install(&binary(), "/usr/local/bin/tepui");
         let unit = GUIDE.split("```ini\n").nth(1).unwrap();
         let unit = format!("{}[Service]\n{more}\n", unit.split("```").next().unwrap());
