@@ -1,6 +1,6 @@
 //! Tests the commands that wait for a condition, for changes, or for new output.
 
-use crate::world::{Change, Place};
+use crate::world::{Change, Fake, Place};
 use std::collections::VecDeque;
 use tepui_api::model::{AgentState, Cluster, TaskState};
 use tepui_api::sample::Size;
@@ -70,6 +70,15 @@ fn a_watch_writes_only_changes_into_a_pipe() {
     assert!(lines[24].contains("deactivated"), "{}", lines[24]);
 }
 
+/// Applies the next change. A drain polls, and does not read the event stream.
+fn change_next(fake: &mut Fake, _: usize) {
+    let change = fake
+        .changes
+        .pop_front()
+        .expect("the last change ends the wait");
+    change(&mut fake.cluster);
+}
+
 #[test]
 fn drain_waits_until_all_tasks_are_gone() {
     let mut place = Place::new(Size::One);
@@ -89,6 +98,7 @@ fn drain_waits_until_all_tasks_are_gone() {
         cluster.put_agent(agent);
     };
     place.fake.changes = VecDeque::from([begin, end]);
+    place.fake.on_sleep = Some(change_next);
     let ran = place.run(&["drain", "agent-0001", "--wait", "--yes"]);
     assert_eq!((ran.code, &*ran.errors), (0, ""));
     assert!(ran.out.ends_with("is drained\n"), "{}", ran.out);
@@ -113,6 +123,7 @@ fn a_drain_that_was_ended_by_another_operator_fails() {
         cluster.put_agent(agent);
     };
     place.fake.changes = VecDeque::from([begin, reactivate]);
+    place.fake.on_sleep = Some(change_next);
     let ran = place.run(&["drain", "agent-0001", "--wait", "--yes"]);
     assert_eq!(ran.code, 1, "{}", ran.errors);
 }

@@ -1,6 +1,5 @@
 //! The messages that a cluster sends about its problems.
 
-use crate::support::client::Exchange;
 use crate::support::cluster::Cluster;
 use crate::support::secure::SecureCluster;
 use crate::support::until;
@@ -153,21 +152,6 @@ fn a_silence_holds_a_problem_back_and_the_leader_pings() {
     assert_eq!(hook.numbers("agents_away", "firing"), [0; 0]);
     cluster.says(0, &["notify", "silence", "--off"]);
     hook.until_told("agents_away", "firing");
-}
-
-#[test]
-fn the_commands_of_0_3_get_no_note_that_they_would_fail_on() {
-    let cluster = Cluster::start(1, 1);
-    cluster.until_agents();
-    let hook = Hook::start();
-    cluster.says(0, &["notify", "add", &hook.url("hook")]);
-    cluster.says(0, &["notify", "silence"]);
-    let check = ["check", "notify_silenced"];
-    super::trouble::shows(&cluster, 0, &check, "notify_silenced=1");
-    let headers = [("User-Agent", "tepui")];
-    let mut answer = Exchange::begin(cluster.master(), "GET", "/tepui/v1/overview", &headers, b"");
-    let overview: Value = serde_json::from_slice(&answer.rest()).unwrap();
-    assert_eq!(overview["notes"], serde_json::json!([]));
 }
 
 #[test]

@@ -140,8 +140,9 @@ impl Bench {
     }
 
     /// Connects the only instance of another scheduler.
-    pub fn join_other(&mut self, name: &str) {
-        let own = self.instance.replace(self.cluster.connect());
+    pub fn join_other(&mut self, name: &str) -> Peer {
+        let peer = self.cluster.connect();
+        let own = self.instance.replace(peer);
         self.send(ToMaster::Join {
             name: name.into(),
             instance: 2,
@@ -152,6 +153,7 @@ impl Bench {
         });
         self.instance = own;
         self.run_for(STEP * 2);
+        peer
     }
 
     /// The directives for `peer` that no step has handled yet.

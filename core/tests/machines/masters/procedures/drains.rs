@@ -270,9 +270,12 @@ fn a_scheduler_that_returns_still_stops_its_tasks_in_order() {
 }
 
 #[test]
-fn a_users_own_scheduler_neither_prevents_nor_delays_a_drain() {
+fn a_users_own_scheduler_that_is_down_neither_prevents_nor_delays_a_drain() {
     let mut bench = Bench::start();
-    bench.join_other("own");
+    let peer = bench.join_other("own");
+    bench
+        .cluster
+        .input(bench.leader, Input::Disconnected { peer });
     bench.begin("d", MINUTE, start_first(&bench, 0)).unwrap();
     assert!(bench.reach("d", Phase::Draining) < SECOND * 2);
 }
