@@ -274,8 +274,8 @@ fn a_suggestion_names_the_role_and_its_shape() {
     let files = [("m.csv", machines), ("t.csv", tasks)];
     let command = "what-if --nodes m.csv --tasks t.csv --grow-app web+4";
     let texts = [
-        "--headroom-shape cpus=1,mem=1024,role=front,app=web,count=2",
-        "--headroom-shape cpus=6,mem=2048,role=back,app=web,count=2",
+        "--headroom-shape 'cpus=1,mem=1024,role=front,app=web,count=2'",
+        "--headroom-shape 'cpus=6,mem=2048,role=back,app=web,count=2'",
     ];
     says("roles", &files, command, 2, &texts);
 }
