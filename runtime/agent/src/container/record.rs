@@ -12,7 +12,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 /// The format version of the container record files that this build writes.
-const VERSION: u16 = 2;
+const VERSION: u16 = 3;
 
 /// The format version of a record file. It defaults to the version that this build writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
