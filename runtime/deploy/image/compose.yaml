@@ -1,5 +1,5 @@
 # An insecure cluster on one host, for experiments. Docker hides the user of a connection, so this
-# cluster can only be open to all users of the host and to all tasks, or to nobody.
+# cluster can only be open to all users of the host and to all tasks, or be closed.
 #   docker load -i tepui-VERSION.oci.tar
 #   export TEPUI_IMAGE=tepui:VERSION TEPUI_OPEN_TO=10.248.0.0/24
 #   docker compose up -d    # then open http://127.0.0.1:5050

@@ -149,9 +149,17 @@ fn a_rollback_of_a_removal_takes_the_volume_back() {
     assert_eq!((host.used(), host.bench.launched.len()), (first, 2));
 }
 
+fn reclaiming(app: &App) -> Host {
+    let config = Config {
+        reclaim: Reclaim::Always,
+        ..hosts::config()
+    };
+    Host::with_config(config, app)
+}
+
 #[test]
 fn the_oldest_kept_volume_gives_way_only_if_that_helps() {
-    let mut host = Host::with(&sized("/a", 100, 200));
+    let mut host = reclaiming(&sized("/a", 100, 200));
     host.change(put(&sized("/b", 100, 200)));
     for id in ["/b", "/a"] {
         host.change(Change::DeleteApp(path(id)));
@@ -168,7 +176,7 @@ fn the_oldest_kept_volume_gives_way_only_if_that_helps() {
 
 #[test]
 fn a_kept_volume_stays_if_a_younger_one_must_go_anyway() {
-    let mut host = Host::with(&sized("/a", 100, 50));
+    let mut host = reclaiming(&sized("/a", 100, 50));
     host.change(put(&sized("/b", 100, 400)));
     for id in ["/a", "/b"] {
         host.change(Change::DeleteApp(path(id)));

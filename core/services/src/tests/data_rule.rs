@@ -139,16 +139,6 @@ fn a_volume_that_may_have_newer_data_waits_for_a_decision() {
 }
 
 #[test]
-fn with_earlier_defaults_the_volume_that_a_restore_replaces_expires() {
-    let mut host = Host::with(&db());
-    let other = host.add("other");
-    host.restore("/db", &other);
-    host.bench.wait(2 * DAY);
-    host.run(3);
-    assert_eq!((warnings(&host), host.deletions().len()), (vec![], 1));
-}
-
-#[test]
 fn a_restore_leaves_the_replaced_volume_with_a_note_and_without_an_expiry() {
     let mut host = Host::with(&db());
     let other = host.add("other");
@@ -196,7 +186,11 @@ fn each_deletion_has_an_event_with_its_cause() {
     let mut keys = host.bench.entries.keys();
     assert!(!keys.any(|key| key.starts_with(keys::DELETION)));
 
-    let mut host = Host::with_config(Config::default(), &db());
+    let config = Config {
+        keep_volumes: Duration::ZERO,
+        ..config()
+    };
+    let mut host = Host::with_config(config, &db());
     host.change(Change::DeleteApp(path("/db")));
     let causes = vec![(host.used_key(), DeletionCause::AppRemoved)];
     assert_eq!((host.deletions(), host.reserved()), (causes, [0; 3]));

@@ -57,7 +57,9 @@ fn a_new_port_must_be_allowed() {
 
 #[test]
 fn an_app_that_has_a_forbidden_port_keeps_it_with_a_warning() {
-    let mut bench = Bench::with(config(Some("1-65535")));
+    let mut bench = Bench::new();
+    bench.config.publishable_ports = "1-65535".parse().ok();
+    bench.fail_over();
     let mut mail = on_port("/mail", 25);
     let git = labelled("/git", &[("HAPROXY_0_PORT", "22")]);
     bench.deploy(&mail);

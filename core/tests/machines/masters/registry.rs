@@ -160,6 +160,7 @@ fn a_registration_repeated_at_once_is_admitted_once() {
 }
 
 fn impatient(config: &mut Config) {
+    config.leading.mass_failure_timeout = None;
     config.leading.agent_ping_timeout = Duration::from_millis(100);
     config.leading.max_agent_ping_timeouts = 3;
     config.leading.agent_reregister_timeout = Duration::from_secs(2);

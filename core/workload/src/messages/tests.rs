@@ -142,11 +142,18 @@ fn tasks_have_the_fields_that_the_release_wrote() {
         let byte = |at| u8::from_str_radix(&line[at..at + 2], 16).unwrap();
         let released: Vec<u8> = (0..line.len()).step_by(2).map(byte).collect();
         let task = spec.into_task(TaskId::new("t.1").unwrap(), &placement);
-        let decoded: v1::TaskInfo = protobuf::decode(&released).unwrap();
+        let mut decoded: v1::TaskInfo = protobuf::decode(&released).unwrap();
+        // The decoder skips unknown fields, so only the length shows that there were none.
+        assert_eq!(protobuf::encode(&decoded).len(), released.len());
+        if let Some(executor) = &mut decoded.executor {
+            // Only this task has a volume, for which the release had no options.
+            executor.container.as_mut().unwrap().volume_options = Some(v1::VolumeOptions {
+                seed_from_image: Some(true),
+                soft_size: Some(true),
+            });
+        }
         assert_eq!(protobuf::decode(&task.verbatim), Ok(decoded.clone()));
         assert_eq!(*task.verbatim, protobuf::encode(&decoded));
-        // The decoder skips unknown fields, so only the length shows that there were none.
-        assert_eq!(task.verbatim.len(), released.len());
         let executor = task.executor.as_ref().map(|own| own.verbatim.to_vec());
         assert_eq!(executor, decoded.executor.as_deref().map(protobuf::encode));
     }

@@ -73,7 +73,7 @@ pub(super) async fn is_of_task(socket: ClientSocket) -> Option<bool> {
         clients.push_front(client);
         Some(is_task)
     });
-    // A search that has failed admits nobody.
+    // A search that has failed admits no caller.
     searching.await.unwrap_or(Some(true))
 }
 

@@ -407,21 +407,3 @@ fn a_graph_has_children_right_of_parents_and_is_bounded() {
     let ring = graph(&ring, "");
     assert_eq!((ring.nodes.len(), ring.more), (200, true));
 }
-
-#[test]
-fn no_preview_lists_a_key_that_the_cluster_ignores() {
-    // The sample scheduler has the defaults of 0.3.
-    let app = json!({ "id": "/shop/web", "cmd": "x", "stableIdentity": true, "workdir": "/etc" });
-    let group = json!({ "id": "/shop", "apps": [app] });
-    for (kind, definition) in [("put-app", &app), ("put-group", &group)] {
-        let body = json!({ "do": kind, "definition": definition, "dry_run": true }).to_string();
-        let preview = send(TestRequest::post("/tepui/v1/change", &body)).0;
-        let preview: Value = serde_json::from_slice(&preview.body).unwrap();
-        let effects = preview["effects"].to_string();
-        assert!(effects.contains("/shop"), "{preview}");
-        assert!(
-            !effects.contains("workdir") && !effects.contains("stableIdentity"),
-            "{effects}"
-        );
-    }
-}

@@ -29,7 +29,7 @@ liveness: { heal: false, within: 3min }",
     );
     let points = serving(&passes(&text, 1));
     assert!(points.contains(&(0, 3)), "{points:?}");
-    assert_eq!(points.iter().rfind(|(at, _)| *at < 60), Some(&(2, 1)));
+    assert_eq!(points.iter().rfind(|(at, _)| *at < 15), Some(&(2, 1)));
     assert_eq!(points.last().unwrap().1, 3);
 }
 

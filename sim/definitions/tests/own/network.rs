@@ -36,27 +36,17 @@ operations: [{ at: 9s, deploy: {
 }
 
 #[test]
-fn the_defaults_of_a_scenario_decide_which_keys_take_effect() {
-    let with = |defaults: &str| {
+fn the_defaults_of_an_older_scenario_change_no_key() {
+    let with = |defaults: &str, aliases: &str| {
+        let app = format!("{{ id: /a, cmd: x, aliases: {aliases} }}");
         plan(&format!(
             "cluster: {{ agents: 1 }}
-workload: [apps: {{ defaults: '{defaults}', definitions: [{{ id: /a, cmd: x, aliases: 7 }}] }}]"
+workload: [apps: {{ defaults: '{defaults}', definitions: [{app}] }}]"
         ))
     };
-    assert!(with("0.3").is_ok());
-    for (defaults, wanted) in [("0.4", "aliases"), ("1", "must be 0.3 or 0.4")] {
-        let why = with(defaults).unwrap_err().to_string();
+    assert!(with("0.3", "[]").is_ok());
+    for (defaults, wanted) in [("0.3", "aliases"), ("0.4", "aliases"), ("1", "remove")] {
+        let why = with(defaults, "7").unwrap_err().to_string();
         assert!(why.contains(wanted), "{why}");
-    }
-}
-
-#[test]
-fn an_older_scenario_may_use_the_newer_keys_for_something_else() {
-    for workload in [
-        "apps: { definitions: [{ id: /a, cmd: x, command: y }] }",
-        "jobs: { definitions: [{ name: a, command: sleep 1, files: 7 }] }",
-    ] {
-        let text = format!("cluster: {{ agents: 1 }}\nworkload: [{workload}]");
-        assert_eq!(plan(&text).err().map(|why| why.to_string()), None);
     }
 }

@@ -45,7 +45,7 @@ fn a_run_without_a_healing_lasts_until_a_silent_agent_is_noticed() {
 fn the_healing_does_not_keep_a_bound() {
     let rest = "faults: [{ at: 5s, power_cut: twin }]
 expect: { after_each_fault: { /a: 2min } }";
-    fails(&placed(rest), "1 of 2 instances of /a are ready");
+    fails(&placed(rest), "0 of 2 instances of /a are ready");
 }
 
 #[test]

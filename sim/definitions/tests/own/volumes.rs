@@ -71,8 +71,9 @@ liveness: { heal: false, after: 2min }";
 #[test]
 fn a_restore_brings_the_apps_of_a_lost_host_back() {
     let rest = "  - { at: 20s, power_cut: [agent-1, agent-2] }
-liveness: { heal: false, after: 3min }";
-    let step = "after: 100s, restore_volume: { volume: /shop/data, to: agent-3 }";
+liveness: { heal: false, after: 13min }";
+    // The masters wait 10 minutes for the majority of their agents.
+    let step = "after: 11min, restore_volume: { volume: /shop/data, to: agent-3 }";
     let found = results(&passes(&with_step(step, rest), 1));
     assert!(found.contains("restore_volume /shop/data: done"), "{found}");
 }

@@ -45,6 +45,6 @@ fn a_name_that_may_be_a_public_domain_gets_a_hint_once() {
     assert!(hints(&api)[0].text.contains("use api.dev.tepui.internal"));
     assert_eq!(hints(&with_cmd(&api, "two")), []);
     api.routing.is_open = true;
-    assert!(hints(&api)[0].text.contains("hides from all groups"));
+    assert!(hints(&api)[0].text.contains("get that domain instead"));
     assert_eq!(hints(&joined("/billing/api", 0)), []);
 }
