@@ -312,7 +312,8 @@ impl PeerGuard {
             Err(why) => return Err(nameless(why)),
         };
         if caller.is_open() {
-            owner::admit(arrival).await?;
+            let admitted = owner::admit(arrival).await;
+            admitted.map_err(|refused| refused.to_string())?;
         }
         if let Some(needed) = missing_credential(hello.kind, &caller) {
             let why = format!(

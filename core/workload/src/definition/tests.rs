@@ -66,7 +66,7 @@ fn web(kind: ContainerKind) -> TaskSpec {
 
 #[test]
 fn both_kinds_of_containers_map_their_ports() {
-    let mappings = json!([{ "host_port": 31000, "container_port": 80, "protocol": "tcp" }]);
+    let mappings = |internal: &str| json!([{ "host_port": 31000, "container_port": 80, "protocol": "tcp", internal: true }]);
     let volumes = json!([{ "container_path": "/data", "host_path": "/srv", "mode": "RO" }]);
     let task = launched(web(ContainerKind::Docker));
     assert_eq!(
@@ -74,7 +74,8 @@ fn both_kinds_of_containers_map_their_ports() {
         json!({ "shell": false, "arguments": ["-v"] })
     );
     let docker = json!({
-        "image": "nginx", "network": "BRIDGE", "port_mappings": mappings, "privileged": false,
+        "image": "nginx", "network": "BRIDGE", "privileged": false,
+        "port_mappings": mappings("internal_without_engine"),
         "force_pull_image": true, "parameters": [{ "key": "label", "value": "a=b" }],
     });
     let expected = json!({ "type": "DOCKER", "docker": docker, "volumes": volumes });
@@ -82,7 +83,7 @@ fn both_kinds_of_containers_map_their_ports() {
     let expected = json!({
         "type": "MESOS", "volumes": volumes,
         "mesos": { "image": { "type": "DOCKER", "docker": { "name": "nginx" }, "cached": false } },
-        "network_infos": [{ "name": "bridge", "port_mappings": mappings }],
+        "network_infos": [{ "name": "bridge", "port_mappings": mappings("internal") }],
     });
     assert_eq!(launched(web(ContainerKind::Mesos))["container"], expected);
 }

@@ -361,7 +361,7 @@ impl Gate {
             Err(why) => Err(why),
         };
         if identified.as_ref().is_ok_and(Caller::is_open)
-            && let Err(why) = owner::admit(arrival).await
+            && let Err(owner::NotAdmitted(why)) = owner::admit(arrival).await
         {
             if need != Need::Anybody || !arrival.is_tls {
                 return Err(forbidden(why));
@@ -417,7 +417,7 @@ impl Gate {
         match owner::admit(arrival).await {
             Ok(()) => Ok(Caller::new(Identity::open(), address, None, self.refuse)),
             Err(_) if need == Need::Public => Ok(self.anonymous(arrival)),
-            Err(why) => Err(why),
+            Err(owner::NotAdmitted(why)) => Err(why),
         }
     }
 

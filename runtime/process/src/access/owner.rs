@@ -111,16 +111,22 @@ pub fn open_to(grants: &[Grant], ip: IpAddr, is_secure: bool) -> Result<(), Inva
 /// call for a connection asks the kernel.
 ///
 /// # Errors
-/// The message for the client, with the remedy.
-pub async fn admit(arrival: &Arrival) -> Result<(), String> {
+/// If the client is neither the owner nor within `--open_to`.
+pub async fn admit(arrival: &Arrival) -> Result<(), NotAdmitted> {
     let grants = GRANTS.get().map_or(&[][..], Vec::as_slice);
     let deciding = || async {
         let decision = decide(grants, arrival.from, arrival.to).await;
         decision.map_err(|stranger| stranger.to_string())
     };
     let admission = &arrival.findings.admission;
-    admission.get_or_init(deciding).await.clone()
+    let admitted = admission.get_or_init(deciding).await;
+    admitted.clone().map_err(NotAdmitted)
 }
+
+/// The message for a client that is refused, with the remedy.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct NotAdmitted(pub String);
 
 /// Why a client is refused.
 #[derive(Debug, PartialEq, Eq)]

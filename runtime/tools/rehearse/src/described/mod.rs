@@ -45,6 +45,8 @@ pub(crate) fn export(copy: &Value) -> Result<Export, String> {
     let mut export = Export {
         taken_at: TAKEN_AT,
         gaps: [Gap::Described].into(),
+        // These were the defaults of release 0.2.0.
+        settings: tepui_core::master::leading::Config::of_mesos(),
         secrets: SecretVersions::new(BTreeMap::new()),
         ..Export::default()
     };

@@ -183,7 +183,7 @@ impl Translator {
         let name = MessageName::of_path(head.uri.path());
         let pid = sender(&head.headers, ip);
         if !self.is_secure()
-            && let Err(why) = owner::admit(&arrival).await
+            && let Err(owner::NotAdmitted(why)) = owner::admit(&arrival).await
         {
             if pid.is_some() {
                 refusals::note(&self.mirror, ip, Cause::Stranger, &why);
