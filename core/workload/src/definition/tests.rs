@@ -66,7 +66,11 @@ fn web(kind: ContainerKind) -> TaskSpec {
 
 #[test]
 fn both_kinds_of_containers_map_their_ports() {
-    let mappings = |internal: &str| json!([{ "host_port": 31000, "container_port": 80, "protocol": "tcp", internal: true }]);
+    let mappings = |internal: &str| {
+        let mut mapping = json!({ "host_port": 31000, "container_port": 80, "protocol": "tcp" });
+        mapping[internal] = json!(true);
+        json!([mapping])
+    };
     let volumes = json!([{ "container_path": "/data", "host_path": "/srv", "mode": "RO" }]);
     let task = launched(web(ContainerKind::Docker));
     assert_eq!(

@@ -237,6 +237,7 @@ async fn only_a_complete_definition_removes_the_volumes_that_it_omits() {
     api.expect(200, PUT, &plain).await;
     assert_eq!(api.get(GET).await["volumes"]["uploads"], json!({}));
     // The group has volumes now, so the key counts without a mount.
+    let unmounted = json!({ "volumes": { "data": {}, "uploads": {} } });
     api.expect(200, PUT, &unmounted).await;
     assert_eq!(api.get(GET).await["volumes"], unmounted["volumes"]);
     let answer = api
