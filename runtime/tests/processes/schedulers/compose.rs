@@ -83,8 +83,11 @@ fn a_project_that_expands_is_refused_in_little_memory_and_time() {
 #[test]
 fn a_definition_whose_aliases_outgrow_a_request_is_refused_as_too_large() {
     let (site, _scheduler) = cluster(0);
-    let labels = String::from_iter((0..2000).map(|index| format!("  L{index}: *a\n")));
-    let text = format!("id: /a\ncmd: &a {}\nlabels:\n{labels}", "x".repeat(1000));
+    let mut text = String::from("id: /a\ncmd: sleep 1\nx-0: &a0 [x, x, x, x, x, x, x, x, x]\n");
+    for level in 1..=5 {
+        let items = format!("*a{}, ", level - 1).repeat(9);
+        text += &format!("x-{level}: &a{level} [{items}]\n");
+    }
     let path = site.path("aliases.yaml");
     std::fs::write(&path, text).unwrap();
     let (code, _, errors) = run(&site, &["run", path.to_str().unwrap(), "--dry-run"]);

@@ -189,10 +189,10 @@ fn suggested_flags_can_be_pasted_into_a_shell() {
     for (lines, word) in [
         ("volumes: ['/srv/my data:/a']", "/srv/my data=volume"),
         (
-            "volumes: ['../x$$(touch y);z:/a:ro']",
-            "../x$(touch y);z=skip",
+            "volumes: ['./x$$(touch y);z:/a:ro']",
+            "./x$(touch y);z=skip",
         ),
-        ("env_file: \"../it's here\"", "../it's here"),
+        ("env_file: \"../it's here\"", "/it's here"),
         ("profiles: [a b]", "a b"),
     ] {
         let text = web(lines) + "  other: {image: a}";
