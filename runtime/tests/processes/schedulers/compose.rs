@@ -2,6 +2,7 @@
 
 use super::pages::{file, run};
 use crate::support::cluster::Cluster;
+use crate::support::tepui;
 use serde_json::json;
 use std::process::Command;
 
@@ -66,7 +67,7 @@ fn a_project_that_expands_is_refused_in_little_memory_and_time() {
                 "-c",
                 "ulimit -v 524288; ulimit -t 15; exec \"$0\" run . --print",
             ])
-            .arg(env!("CARGO_BIN_EXE_tepui"))
+            .arg(tepui().get_program())
             .env("TEPUI_MASTER", &site.masters[0].api.0)
             .current_dir(directory.path())
             .output()
