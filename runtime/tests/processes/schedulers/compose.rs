@@ -37,11 +37,10 @@ fn a_project_that_expands_is_refused_in_little_memory_and_time() {
         "h".repeat(200_000),
         "1,".repeat(50_000)
     );
-    let documents = format!(
-        "{WEB}x-a: [{}]\n{}",
-        "1,".repeat(50_000),
-        "---\nx-b: 1\n".repeat(20_000)
-    );
+    let documents = |count| {
+        let list = "1,".repeat(50_000);
+        format!("{WEB}x-a: [{list}]\n{}", "---\nx-b: 1\n".repeat(count))
+    };
     let config = services("configs: [a]") + "configs: {a: {content: $A16}}";
     let cases = [
         (services("env_file: .env"), &large, "32 MiB"),
@@ -49,7 +48,8 @@ fn a_project_that_expands_is_refused_in_little_memory_and_time() {
         (config, &large, "32 MiB"),
         (services("ports: [1001-2000]"), &large, "32 MiB"),
         (hosts, &large, "253 bytes"),
-        (documents, &large, "32 MiB"),
+        (documents(150), &large, "32 MiB"),
+        (documents(20_000), &large, "200 documents"),
         (WEB.into(), &"A=\"\"".repeat(260_000), "4 MiB"),
         (
             format!("{WEB}#{}", "a".repeat(2 << 20)),

@@ -309,6 +309,12 @@ impl Loader<'_> {
     }
 
     fn parse(&self, path: &str, text: &str) -> Result<Vec<Located>, Remark> {
+        // Each document is merged into all earlier ones. Counting them needs no parser.
+        let starts = text.lines().filter(|line| line.trim_end() == "---");
+        if starts.count() > FILES_MAX {
+            let why = format!("has more than {FILES_MAX} documents. Combine some of them");
+            return Err(self.about(path, &why));
+        }
         located::read(text).map_err(|error| match error {
             SyntaxError::Yaml {
                 line,
