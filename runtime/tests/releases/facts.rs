@@ -10,7 +10,7 @@ pub type Facts = BTreeSet<String>;
 const ANY: &str = ": any";
 
 /// Parts of the frozen facts that no longer hold. The changelog has the upgrade step for each.
-const CHANGED: [&str; 9] = [
+const CHANGED: [&str; 10] = [
     "--defaults VALUE",
     "--containerizers VALUE default:",
     "master --agent_order VALUE default:",
@@ -20,6 +20,7 @@ const CHANGED: [&str; 9] = [
     "service --reclaim_volumes VALUE default:",
     "service --require_balance_permission VALUE default:",
     ".reclaimsEarly = true",
+    ".expiresOwn = true",
 ];
 
 /// The frozen facts that are missing from the current ones.

@@ -48,10 +48,10 @@ fn the_bug_of_primary_shrinks_to_one_long_fault() {
         panic!("the bug was not found: {result:?}");
     };
     assert!(why.message().contains("2 primaries run at once"), "{why}");
-    // The bug needs a fault that lasts until the agent is marked unreachable, which takes 15 to 18
+    // The bug needs a fault that lasts until the agent is marked unreachable, which takes 75 to 90
     // seconds without a response.
     let lasts: Vec<u64> = smallest.faults.iter().map(|f| f.lasts.as_secs()).collect();
-    assert!(matches!(lasts[..], [12..=19]), "{smallest:?}");
+    assert!(matches!(lasts[..], [60..=95]), "{smallest:?}");
 }
 
 #[test]

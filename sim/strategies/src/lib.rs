@@ -99,7 +99,7 @@ pub fn faults() -> impl Strategy<Value = Fault> {
     // Most schedulers launch their tasks immediately, so a third of the faults begin in the first
     // two seconds, to hit these launches.
     let at_ms = prop_oneof![1 => 0..2_000_u64, 2 => 0..60_000_u64];
-    // Include long faults, because an agent is marked as unreachable only after 15 s.
+    // Include long faults, because an agent is marked as unreachable only after more than a minute.
     let lasts_s = prop_oneof![1..=10_u64, 1..=180_u64];
     let harms = select(
         &[
@@ -218,6 +218,8 @@ impl fmt::Display for Scenario {
         writeln!(f, "seed: {}", self.seed)?;
         writeln!(f, "cluster:\n  masters: {masters}\n  agents: {agents}")?;
         writeln!(f, "  resources: {resources:?}")?;
+        // The faults are drawn for the pings of Mesos, with which frameworks must work too.
+        writeln!(f, "  master: {{ leading: {{ agent_ping_timeout: 15s }} }}")?;
         let latency = format!("{{ uniform: [0us, {}us] }}", latency.as_micros());
         writeln!(f, "  network: {{ latency: {latency}, loss: {loss}% }}")?;
         writeln!(f, "workload: [ {} ]", self.workload)?;

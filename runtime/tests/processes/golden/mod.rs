@@ -108,7 +108,8 @@ fn start(flags: &[&str]) -> Cluster {
     fs::create_dir(&webui).unwrap();
     fs::write(webui.join("index.html"), "<html></html>").unwrap();
     let webui = format!("--webui_dir={}", webui.display());
-    cluster.start_masters(&[&[webui.as_str(), "--cluster=peer"], flags].concat());
+    let of_mesos = ["--offer_timeout=none", "--hold_timeout=none"];
+    cluster.start_masters(&[&[webui.as_str(), "--cluster=peer"], &of_mesos, flags].concat());
     cluster.add_agent(&[
         "--resources=cpus:4;mem:4096;disk:10000;ports:[31000-32000]",
         "--attributes=rack:r1;zone:a",

@@ -33,7 +33,9 @@ const LONG_TIMEOUTS: [&str; 2] = ["--log_lease_timeout=5secs", "--log_election_t
 
 /// Three masters and an agent. The agent is in use, and the leader shows that all masters answer.
 pub fn start() -> Cluster {
-    let mut cluster = Cluster::with_masters(3, &LONG_TIMEOUTS);
+    // The frameworks of these tests leave their offers unanswered.
+    let flags = [&LONG_TIMEOUTS[..], &["--offer_timeout=none"]].concat();
+    let mut cluster = Cluster::with_masters(3, &flags);
     cluster.add_agent(&["--resources=cpus:4;mem:1024;disk:1024"]);
     until("the agent is in use", || {
         let agents = cluster.get(0, "/tepui/v1/agents")?;
