@@ -41,8 +41,7 @@ def needed_flags(tepui: str, file: Path) -> list[str] | None:
         done = subprocess.run(
             command, cwd=file.parent, env=env, capture_output=True, text=True, check=False
         )
-        # With 7 and 8 the file is accepted, and only the cluster may be too small.
-        if done.returncode in (0, 7, 8):
+        if done.returncode == 0:
             return flags
         more = named_flags(done.stderr, flags)
         if not more:

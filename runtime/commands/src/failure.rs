@@ -44,8 +44,8 @@ Exit codes:
   4    no master is reachable, or there is no leader
   5    permission denied, or the change was not confirmed
   6    a deployment failed and was rolled back
-  7    --dry-run cannot tell whether the change fits
-  8    --dry-run has found that the change does not fit
+  7    --must-fit cannot tell whether the change fits
+  8    --must-fit has found that the change does not fit
   124  --timeout expired
   130  interrupted by Ctrl-C
   141  the output pipe was closed

@@ -78,6 +78,7 @@ pub fn remove(
     let consent = Consent {
         yes: question.yes,
         dry_run: flags.dry_run,
+        must_fit: false,
         json: question.json,
     };
     let preview: Preview = send(session, &act, "", true)?;

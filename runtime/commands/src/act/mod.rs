@@ -34,6 +34,9 @@ pub struct Consent {
     /// Show what would happen, without changing anything.
     #[arg(long)]
     dry_run: bool,
+    /// With --dry-run, exit with 8 if the change does not fit, and with 7 if that is unknown.
+    #[arg(long = "must_fit", requires = "dry_run")]
+    must_fit: bool,
     /// Print the result as one JSON object.
     #[arg(long)]
     json: bool,
@@ -96,7 +99,10 @@ fn approve(
             let text = description(session, preview, &would) + &rehearsal(session, preview);
             session.say(format_args!("{text}"))?;
         }
-        return verdict(preview).map(|()| false);
+        if consent.must_fit {
+            verdict(preview)?;
+        }
+        return Ok(false);
     }
     agree(session, preview, consent)?;
     Ok(true)

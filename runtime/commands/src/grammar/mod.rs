@@ -34,12 +34,13 @@ const CONNECTION_FLAGS: [&str; 5] = [
 
 /// Other flags that many commands share, with the number of words in each. They may precede the
 /// name.
-const COMMON_FLAGS: [(&str, usize); 8] = [
+const COMMON_FLAGS: [(&str, usize); 9] = [
     ("--json", 1),
     ("--wide", 1),
     ("--yes", 1),
     ("-y", 1),
     ("--dry-run", 1),
+    ("--must-fit", 1),
     ("--no-wait", 1),
     ("--output", 2),
     ("-o", 2),

@@ -53,7 +53,7 @@ fn all_tools_name_what_depends_on_a_host() {
     for (words, wanted) in [
         (&["rehearse", "--lose=data", "--runs=1"][..], 1),
         (&["plan", "what-if", "--from", "--lose=host=data"], 2),
-        (&["drain", "data", "--dry-run"], 8),
+        (&["drain", "data", "--dry-run", "--must-fit"], 8),
     ] {
         let (code, text) = printed(&cluster, words);
         let text = Vec::from_iter(text.split_whitespace()).join(" ");

@@ -191,7 +191,12 @@ fn hints_are_notes_and_a_drain_warns_of_volumes() {
         &json!({ "id": "db", "cmd": "sleep 600", "container": container }),
     );
     let (ip, _) = cluster.agent().rsplit_once(':').unwrap();
-    let (code, _) = shows(&cluster, 0, &["drain", ip, "--dry-run"], "cannot move");
+    let (code, _) = shows(
+        &cluster,
+        0,
+        &["drain", ip, "--dry-run", "--must-fit"],
+        "cannot move",
+    );
     assert_eq!(code, 8);
     assert!(!cluster.says(0, &["status"]).contains("depends on"));
 }

@@ -1,7 +1,7 @@
 //! Tests how `tepui run` handles a new definition: which user its tasks run as, and which hints are
 //! shown.
 
-use super::pages::{exits_with, file, run, says};
+use super::pages::{file, run, says};
 use crate::support::cluster::Cluster;
 use crate::support::needs::is_root;
 use crate::support::until;
@@ -180,8 +180,7 @@ fn the_preview_of_a_job_uses_the_defaults_of_its_scheduler() {
     let mut larger = plain.clone();
     larger["cpus"] = json!(0.5);
     says(&site, &["run", &file(&site, &larger)]);
-    // The cluster has no agent, so a run does not fit.
-    let preview = exits_with(8, &site, &["run", &file(&site, &plain), "--dry-run"]);
+    let preview = says(&site, &["run", &file(&site, &plain), "--dry-run"]);
     assert!(preview.contains("cpus from 0.5 to 0.1"), "{preview}");
 }
 

@@ -62,7 +62,11 @@ fn tasks_move_without_a_gap() {
 
     // Without spare capacity, the command times out and nothing is killed.
     let drain = ["drain", &first, "--start-first", "--yes"];
-    let preview = exits_with(8, &site, &[&drain[..], &["--dry-run"]].concat());
+    let preview = exits_with(
+        8,
+        &site,
+        &[&drain[..], &["--dry-run", "--must-fit"]].concat(),
+    );
     assert!(
         preview.contains("has capacity, so the command waits for: 4 tasks (/web)"),
         "{preview}"

@@ -37,7 +37,8 @@ fn a_rehearsal_changes_nothing_and_its_verdicts_come_true() {
 
     app["env"]["PASSWORD"] = json!("second-password");
     let path = file(&site, &app);
-    let dry = exits_with(8, &site, &["run", &path, "--dry-run"]);
+    let dry = says(&site, &["run", &path, "--dry-run"]);
+    exits_with(8, &site, &["run", &path, "--dry-run", "--strict"]);
     assert!(
         dry.contains("Does not fit: no old instance may stop"),
         "{dry}"
@@ -104,7 +105,11 @@ fn further_instances_of_a_version_that_keeps_failing_do_not_fit() {
     service.api.until("/v2/apps/bad", "it has failed", |all| {
         all["app"]["lastTaskFailure"].is_object()
     });
-    let preview = exits_with(8, &site, &["scale", "bad", "2", "--force", "--dry-run"]);
+    let preview = exits_with(
+        8,
+        &site,
+        &["scale", "bad", "2", "--force", "--dry-run", "--must-fit"],
+    );
     assert!(
         preview.contains("no new instance would become ready"),
         "{preview}"
@@ -129,7 +134,10 @@ fn predictions_count_earlier_definitions_and_the_flags_of_schedulers() {
     master.until("/tepui/v1/apps", "the scheduler is found", |_| true);
     master.until("/tepui/v1/jobs", "the scheduler is found", |_| true);
     let verdicts = |definitions: serde_json::Value| -> Vec<bool> {
-        let (code, out, _) = run(&site, &["run", &file(&site, &definitions), "--dry-run"]);
+        let (code, out, _) = run(
+            &site,
+            &["run", &file(&site, &definitions), "--dry-run", "--must-fit"],
+        );
         let lines = out
             .lines()
             .map(str::trim)
@@ -189,7 +197,11 @@ fn a_file_is_rehearsed_in_order_and_a_queued_job_may_take_freed_capacity() {
     let orphan = json!({ "name": "child", "command": "true", "parents": ["nobody"] });
     let (code, _, errors) = rehearse(orphan.clone());
     assert!(code == 2 && errors.contains("nobody"), "{errors}");
-    let preview = exits_with(8, &site, &["run", &file(&site, &orphan), "--dry-run"]);
+    let preview = exits_with(
+        8,
+        &site,
+        &["run", &file(&site, &orphan), "--dry-run", "--must-fit"],
+    );
     assert!(preview.contains("would refuse it"), "{preview}");
 
     assert_eq!(rehearse(app("/old", 7)).0, 0);
@@ -200,6 +212,10 @@ fn a_file_is_rehearsed_in_order_and_a_queued_job_may_take_freed_capacity() {
     });
     let mut changed = app("/old", 7);
     changed["cmd"] = json!("sleep 601");
-    let preview = exits_with(7, &site, &["run", &file(&site, &changed), "--dry-run"]);
+    let preview = exits_with(
+        7,
+        &site,
+        &["run", &file(&site, &changed), "--dry-run", "--must-fit"],
+    );
     assert!(preview.contains("Cannot tell"), "{preview}");
 }

@@ -102,7 +102,7 @@ fn an_app_waits_for_a_disk_that_is_not_mounted() {
     assert!(says(&site.0, &["volumes"]).contains("missing"));
     assert!(site.0.agents[0].log_text().contains(&problem));
     let preview = until("predictions know of the missing data", || {
-        let (code, preview, _) = run(&site.0, &["scale", "db", "1", "--dry-run"]);
+        let (code, preview, _) = run(&site.0, &["scale", "db", "1", "--dry-run", "--must-fit"]);
         (code == 8 && preview.contains("Does not fit")).then_some(preview)
     });
     assert!(preview.contains("persistent volume on"), "{preview}");

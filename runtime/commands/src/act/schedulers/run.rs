@@ -46,7 +46,7 @@ pub struct Flags {
     #[arg(conflicts_with_all = OF_COMMANDS)]
     pub(super) file: Option<PathBuf>,
     /// Refuse a Compose file that has settings without an effect in Tepui, instead of warning
-    /// about them. Other files are always read that strictly.
+    /// about them. Other files are always read that strictly. With --dry-run, it implies --must-fit.
     #[arg(long, requires = "file", conflicts_with = "job")]
     pub(super) strict: bool,
     /// Refuse to change an app, a group or a job that exists already.
@@ -79,6 +79,7 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
         (Some(file), _) => {
             let mut flags = flags.clone();
             flags.common.only_new = flags.only_new;
+            flags.common.consent.must_fit |= flags.strict;
             run_file(session, file, &flags)
         }
         (None, Some(job)) => run_job(session, job, &flags.common, flags.deploying.waiting),
