@@ -67,8 +67,7 @@ pub struct Flags {
     #[arg(long, env = "TEPUI_RESOURCES")]
     pub(crate) resources: Option<String>,
     /// The order in which agents are offered: random, firstfit, bestfit, worstfit, dotprod,
-    /// gpupacking, fgd, fgdx or fgdq40. A new cluster uses gpupacking, so the default applies only
-    /// to a --work-dir that was created without it [default: random].
+    /// gpupacking, fgd, fgdx or fgdq40 [default: gpupacking].
     #[arg(long = "agent_order", env = "TEPUI_AGENT_ORDER")]
     pub(crate) agent_order: Option<AgentOrder>,
     /// The directory for all files [default: a temporary directory, which is deleted on exit unless

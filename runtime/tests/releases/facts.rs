@@ -10,17 +10,18 @@ pub type Facts = BTreeSet<String>;
 const ANY: &str = ": any";
 
 /// Parts of the frozen facts that no longer hold. The changelog has the upgrade step for each.
-const CHANGED: [&str; 10] = [
+const CHANGED: [&str; 11] = [
     "--defaults VALUE",
     "--containerizers VALUE default:",
-    "master --agent_order VALUE default:",
+    "--ip VALUE default: :: if the cluster",
+    "order VALUE default: random",
     "master --agent_ping_timeout VALUE default:",
     "master --secret_history VALUE default:",
     "service --keep_volumes VALUE default:",
     "service --reclaim_volumes VALUE default:",
     "service --require_balance_permission VALUE default:",
     ".reclaimsEarly = true",
-    ".expiresOwn = true",
+    ".expiresOwn",
 ];
 
 /// The frozen facts that are missing from the current ones.

@@ -65,9 +65,6 @@ pub fn rescue(nodes: &mut Nodes, file: &str) {
 
 pub fn replay(nodes: &mut Nodes, release: &Path, name: &str) {
     let recording = archive::read_text(&release.join(format!("{name}.txt.gz")));
-    // An intended change of default: the replaced volumes of an app do not expire in any cluster.
-    let recording = recording.replace("+ .expiresOwn = true\n", "");
-    let recording = recording.replace("+ .expiresOwn: boolean\n", "");
     probe::run(nodes, &probe::parse(&recording));
 }
 

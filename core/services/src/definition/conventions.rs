@@ -9,7 +9,7 @@ use crate::api::Problem;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use tepui_workload::{Conventions, Volume};
+use tepui_workload::{Conventions, Network, Volume};
 
 /// Whether a mount at `outer` covers the path `inner`.
 fn covers(outer: &str, inner: &str) -> bool {
@@ -33,7 +33,26 @@ impl App {
         if earlier.is_none() || self.conventions.is_none() {
             return Vec::new();
         }
+        if !before.is_some_and(App::has_internal_port) {
+            self.keep_variables_of_ports();
+        }
         self.drop_hidden_mounts(before)
+    }
+
+    /// The short key `port` expands to `internal: true`, which changes `HOST` and `PORT`. An
+    /// arbitrary port of a built-in network admits only the cluster's hosts without that too.
+    fn keep_variables_of_ports(&mut self) {
+        if self.network == Network::Bridge || self.network.is_cluster() {
+            for port in &mut self.ports {
+                port.is_internal &= port.host_port != Some(0);
+            }
+        }
+    }
+
+    /// Whether it depends on the conventions which volume has the files below some path.
+    #[must_use]
+    pub fn has_covered_mount(&self) -> bool {
+        self.covered_mounts().next().is_some()
     }
 
     /// Reports a mount that was hidden in `before`, and would be visible in this app.

@@ -115,6 +115,34 @@ fn a_hidden_mount_returns_only_if_it_is_listed_last() {
 }
 
 #[test]
+fn the_short_port_of_an_unchanged_file_restarts_nothing() {
+    let mut app = nested();
+    app.network = tepui_workload::Network::Bridge;
+    app.ports[0].container_port = 80;
+    let mut bench = upgraded(&app, Some(Conventions::Mesos));
+    app.ports[0].is_internal = true;
+    bench.deploy(&app);
+    assert_eq!(bench.launched.len(), 1);
+}
+
+#[test]
+fn a_volume_is_not_undeleted_below_a_mount_that_was_hidden() {
+    let mut bench = upgraded(&nested(), Some(Conventions::Mesos));
+    let key = Arc::clone(&bench.services.volumes()[0].key);
+    bench.change(Change::DeleteApp(path("/db")));
+    bench.settle();
+    let mut again = nested();
+    again.instances = 0;
+    bench.deploy(&again);
+    let undelete = Change::Attach {
+        volumes: [key].into(),
+        replace: [].into(),
+    };
+    let problems = bench.refusal(undelete);
+    assert!(problems[0].message.contains("/data/db was hidden"));
+}
+
+#[test]
 fn an_app_that_docker_engine_may_have_run_keeps_both_mounts() {
     let mut app = nested();
     app.container.as_mut().unwrap().kind = ContainerKind::Docker;

@@ -107,6 +107,10 @@ impl Volumes {
                 format!("All volumes must have the app, role, paths and types of {name}.");
             return Err(volume_error(message));
         }
+        let mut earlier = definitions.iter();
+        if let Some(problem) = earlier.find_map(|one| app.uncovered_mount(&one.app)) {
+            return Err(volume_error(format!("{name}: {}", problem.message)));
+        }
         if id.is_named_volume() && volumes.len() > 1 {
             let message = format!("{name} is one volume: name one copy of it.");
             return Err(volume_error(message));

@@ -221,6 +221,11 @@ impl ContainerFlags {
         Ok((roots, isolation.abilities(images)))
     }
 
+    /// Whether the host has Docker Engine, which gets no tasks.
+    pub(super) fn has_unused_engine(&self) -> bool {
+        !self.containerizers.contains(&Containerizer::Docker) && self.docker_socket.exists()
+    }
+
     /// Creates the client for Docker Engine. Returns `None` if `--containerizers` does not include
     /// Docker, and a previous agent has left no containers there.
     pub(super) fn docker(&self, work_dir: &WorkDir) -> Result<Option<Arc<Docker>>, String> {

@@ -350,6 +350,7 @@ impl Flags {
             fetcher: Arc::new(fetcher),
             roots,
             docker: docker.map_err(|error| Failure::usage(format!("--docker_config: {error}")))?,
+            has_unused_engine: self.containers.has_unused_engine(),
             networks,
             cluster_network,
             fence,

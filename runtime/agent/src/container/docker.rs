@@ -167,6 +167,9 @@ impl Containers {
             return Ok(None);
         };
         substitute::is_possible(&self.settings().missing, &why)?;
+        if self.settings().has_unused_engine {
+            substitute::refuse_hidden_mount(kind)?;
+        }
         substitute::with_own_image(kind).map(Some)
     }
 

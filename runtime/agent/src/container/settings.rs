@@ -52,6 +52,8 @@ pub struct Settings {
     pub roots: Roots,
     /// Docker Engine, if the agent may use it.
     pub docker: Option<Arc<Docker>>,
+    /// Whether the host has Docker Engine, which gets no tasks.
+    pub has_unused_engine: bool,
     /// The networks that containers can join.
     pub networks: Networks,
     /// The network that connects containers on all hosts.

@@ -137,6 +137,8 @@ pub fn ask_tasks_to_stop(work_dir: &Path, run_dir: &RunDir) {
     let mut stopping = Vec::new();
     for (id, file) in run_dir.running() {
         if let Some(grace) = file.fields.grace {
+            // Otherwise a later agent would take an exit with 0 for the end of the task's work.
+            run_dir.mark_killed(&id);
             file.tree(&id).signal(Signal::TERM);
             stopping.push((file, grace));
         }

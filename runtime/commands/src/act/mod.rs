@@ -99,18 +99,17 @@ fn approve(
             let text = description(session, preview, &would) + &rehearsal(session, preview);
             session.say(format_args!("{text}"))?;
         }
-        if consent.must_fit {
-            verdict(preview)?;
-        }
-        return Ok(false);
+        return verdict(preview, consent).map(|()| false);
     }
     agree(session, preview, consent)?;
     Ok(true)
 }
 
 /// The outcome of a dry run that has printed `preview`.
-fn verdict(preview: &Preview) -> Result<(), Failure> {
-    if preview.fits == Some(false) {
+fn verdict(preview: &Preview, consent: Consent) -> Result<(), Failure> {
+    if !consent.must_fit {
+        Ok(())
+    } else if preview.fits == Some(false) {
         Err(Failure::new(code::DOES_NOT_FIT, "the change does not fit"))
     } else if preview.cannot_tell {
         let text = "cannot tell whether the change fits";

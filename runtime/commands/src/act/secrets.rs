@@ -23,7 +23,7 @@ use tepui_security::api::{WHOAMI, Whoami};
 use tepui_security::secrets::{self as api, List};
 use tepui_services::ACME_SECRET_PREFIX;
 
-const OPEN: &str = "This cluster is insecure: anyone who can reach its masters can read its \
+const OPEN: &str = "This cluster is insecure: every caller that it admits can read its \
                     secrets by running a task.";
 
 /// Flags of `tepui secret`.

@@ -257,7 +257,7 @@ pub fn consents(
         description(session, preview, &would(&preview.title))
     };
     session.say(format_args!("{text}"))?;
-    super::verdict(preview).map(|()| false)
+    super::verdict(preview, consent).map(|()| false)
 }
 
 /// Writes the outcome of a change.

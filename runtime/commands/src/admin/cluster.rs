@@ -197,7 +197,7 @@ impl Security {
 fn describe(status: &Status, session: &Session<'_, '_>) -> String {
     let (mode, next) = match status.mode {
         Mode::Open => (
-            "open: insecure, anyone can do everything",
+            "open: insecure, every admitted caller can do everything",
             "tepui security enable",
         ),
         Mode::Securing => (

@@ -46,7 +46,9 @@ fn report(out: &Path, task_id: &str) -> BTreeMap<String, String> {
     let port = text.lines().find_map(|line| line.strip_prefix("PORT0="));
     let text = text.replace(port.unwrap(), "PORT");
     let lines = text.lines().filter_map(|line| line.split_once('='));
-    let varies = |name: &str| name.starts_with("MESOS_") || name == "MARATHON_APP_VERSION";
+    let varies = |name: &str| {
+        name.starts_with("MESOS_") || ["MARATHON_APP_VERSION", "TEPUI_CONTAINER_ID"].contains(&name)
+    };
     let value = |name, value: &str| if varies(name) { "" } else { value }.to_owned();
     lines
         .map(|(name, own)| (name.to_owned(), value(name, own)))

@@ -24,6 +24,33 @@ pub(super) fn is_possible(missing: &Missing, no_engine: &str) -> Result<(), Stri
     })
 }
 
+/// Refuses a task with Mesos' conventions in which a volume would hide one inside it. Docker Engine
+/// shows the inner one, so that has the data if the task has run there.
+pub(super) fn refuse_hidden_mount(kind: &Kind) -> Result<(), String> {
+    let Some(info) = &kind.container else {
+        return Ok(());
+    };
+    if (info.options.iter()).any(|options| options.follows_docker == Some(true)) {
+        return Ok(());
+    }
+    let paths = info.volumes.iter().flat_map(|own| &own.container_path);
+    let paths = Vec::from_iter(paths.map(std::path::Path::new));
+    for (index, inner) in paths.iter().enumerate() {
+        if paths[index + 1..]
+            .iter()
+            .any(|outer| inner.starts_with(outer))
+        {
+            return Err(format!(
+                "container.volumes: {} is listed before a volume around it. Docker Engine shows \
+                 its files, but the built-in runtime would hide them. List it last, or start the \
+                 agent with --containerizers=docker,mesos",
+                inner.display()
+            ));
+        }
+    }
+    Ok(())
+}
+
 /// Converts the task to run its image in one of the agent's own containers.
 ///
 /// # Errors
@@ -142,6 +169,27 @@ mod tests {
     use super::*;
     use crate::container::kind::Program;
     use tepui_mesos::json;
+
+    #[test]
+    fn a_volume_that_only_the_engine_would_show_is_refused() {
+        let check = |paths: [&str; 2]| {
+            let volume = |path: &str| v1::Volume {
+                container_path: Some(path.into()),
+                ..v1::Volume::default()
+            };
+            let info = v1::ContainerInfo {
+                volumes: paths.map(volume).into(),
+                ..v1::ContainerInfo::default()
+            };
+            refuse_hidden_mount(&Kind {
+                container: Some(info.into()),
+                ..kind("")
+            })
+        };
+        assert!(check(["/data/db", "/data"]).is_err());
+        assert_eq!(check(["/data", "/data/db"]), Ok(()));
+        assert_eq!(check(["/database", "/data"]), Ok(()));
+    }
 
     fn substitute(docker: &str) -> Result<v1::ContainerInfo, String> {
         with_own_image(&kind(docker)).map(|kind| kind.container.unwrap())

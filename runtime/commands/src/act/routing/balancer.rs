@@ -70,7 +70,7 @@ struct Add {
     #[arg(value_name = "AGENT")]
     host: String,
     /// The address to listen on. :: means all IPv4 and IPv6 addresses, and 0.0.0.0 only those of
-    /// IPv4 [default: :: if the cluster has the defaults of 0.4, or else 0.0.0.0].
+    /// IPv4 [default: ::].
     #[arg(long)]
     ip: Option<IpAddr>,
     /// The port for HTTP.

@@ -199,8 +199,7 @@ impl Call {
         Ok(changed)
     }
 
-    /// Refuses a change that gives an app its first segments, or makes it optional. Release 0.4.0
-    /// would connect the app to its whole group, and let it fail deployments.
+    /// Refuses a change that gives an app a setting which release 0.4.0 would ignore, and drop.
     async fn refuse_new_settings(&self, change: PendingChange, force: bool) -> Result<(), Error> {
         let preview = PendingRequest {
             change,
@@ -231,6 +230,19 @@ impl Call {
                 let text = format!(
                     "{} cannot be optional, as with `required: false` in a Compose file, while a \
                      node of release 0.4.0 would ignore that. Upgrade all nodes first",
+                    app.id
+                );
+                return Err(Error::invalid_at("/", text));
+            }
+            let [before, after] = [&app.before, &app.after].map(|version| {
+                let app = &version.as_ref()?.app;
+                Some((app.conventions, app.has_covered_mount()))
+            });
+            if after.is_some_and(|after| after != before.unwrap_or_default()) {
+                let text = format!(
+                    "{} cannot change its conventions, or list a volume before one around it, \
+                     while a node of release 0.4.0 may mount them differently. Upgrade all nodes \
+                     first",
                     app.id
                 );
                 return Err(Error::invalid_at("/", text));

@@ -36,6 +36,12 @@ pub const DIFFERENCES: &[Difference] = &[
         why: "the captured masters kept their registry in memory, which has no quorum",
     },
     Difference {
+        captures: &["ext.agent_*"],
+        kind: Kind::More,
+        what: &["/flags/mass_failure_timeout"],
+        why: "Mesos has no such wait, so the test switches it off before it loses its only agent",
+    },
+    Difference {
         captures: &["master.get.metrics_snapshot*", "master.v1.GET_METRICS"],
         kind: Kind::More,
         what: &[

@@ -18,9 +18,19 @@ tepui_addresses: >-
   {{ host.tepui_ip | default(host.ansible_host) | default(host.inventory_hostname) | regex_replace('^(.*:.*)$', '[\1]') -}}
   :{{ host.tepui_master.port | default(5050) }}{{ '' if loop.last else ',' }}{% endfor %}
 
-# A host keeps one of these settings only if its file already has it. `tepui init` writes the role,
-# and `defaults` says how the jobs of release 0.4.0 have run.
+# A host keeps one of these settings only if its file already has it. `tepui init` writes the role.
+# Release 0.4.0 wrote the others too, and a host that still runs it is unsafe without them.
 tepui_init_settings:
+  - {part: master, key: agent_ping_timeout, value: 3secs}
+  - {part: master, key: mass_failure_timeout, value: 10mins}
+  - {part: master, key: secret_history, value: 5}
+  - {part: master, key: offer_timeout, value: 30secs}
+  - {part: master, key: hold_timeout, value: 5mins}
+  - {part: master, key: agent_order, value: gpupacking}
+  - {part: service, key: keep_volumes, value: 7days}
+  - {part: service, key: reclaim_volumes, value: false}
+  - {part: service, key: require_balance_permission, value: true}
+  - {part: service, key: defaults, value: "0.4"}
   - {part: cron, key: defaults, value: "0.4"}
   - {part: cron, key: mesos_role, value: batch}
 tepui_kept_settings: >-
