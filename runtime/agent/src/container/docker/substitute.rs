@@ -182,7 +182,7 @@ mod tests {
                 ..v1::ContainerInfo::default()
             };
             refuse_hidden_mount(&Kind {
-                container: Some(info.into()),
+                container: Some(info),
                 ..kind("")
             })
         };

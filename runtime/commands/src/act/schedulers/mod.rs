@@ -473,7 +473,7 @@ fn make(
             let rehearsal = rehearsal(session, preview);
             session.say(format_args!("{text}{rehearsal}"))?;
         }
-        return super::verdict(preview, consent).map(|()| None);
+        return super::verdict(preview, *consent).map(|()| None);
     }
     if !planned.only_adds || *always_asks || session.target.is_protected {
         agree(session, preview, *consent)?;
