@@ -12,6 +12,7 @@ use crate::container::registry::{DefaultRegistry, pull_ahead};
 use crate::container::roots::Roots;
 use crate::container::run_dir::name_of;
 use crate::container::sandbox::WorkDir;
+use clap::builder::ArgPredicate;
 use clap::{Args, ValueEnum};
 use std::convert::Infallible;
 use std::fmt;
@@ -87,12 +88,15 @@ pub(crate) struct ContainerFlags {
     #[arg(long, env = "TEPUI_DOCKER_STORE_DIR")]
     pub(super) docker_store_dir: Option<PathBuf>,
     /// The container runtimes. The agent runs Docker images itself. With docker,mesos it uses
-    /// Docker Engine for tasks of type DOCKER, which isolates them less.
+    /// Docker Engine for tasks of type DOCKER, which isolates them less. --docker_socket implies
+    /// that.
     #[arg(
         long,
         env = "TEPUI_CONTAINERIZERS",
         value_delimiter = ',',
-        default_value = "mesos"
+        default_value = "mesos",
+        // Clap fills in defaults in the order of the fields, so only a given socket is present.
+        default_values_if("docker_socket", ArgPredicate::IsPresent, ["docker", "mesos"])
     )]
     pub(super) containerizers: Vec<Containerizer>,
     /// The socket of Docker Engine.
@@ -290,5 +294,34 @@ impl ContainerFlags {
             plugin_timeout: PLUGIN_TIMEOUT,
         };
         Networks::new(settings, Arc::new(AgentChildren::new(reaper)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ContainerFlags, Containerizer};
+    use clap::Parser;
+
+    #[derive(Parser)]
+    struct Agent {
+        #[command(flatten)]
+        containers: ContainerFlags,
+    }
+
+    #[test]
+    fn a_given_socket_selects_the_engine() {
+        let uses_engine = |flags: &[&str]| {
+            let agent = Agent::parse_from([&["agent"], flags].concat());
+            agent
+                .containers
+                .containerizers
+                .contains(&Containerizer::Docker)
+        };
+        assert!(!uses_engine(&[]));
+        assert!(uses_engine(&["--docker_socket=/a"]));
+        assert!(!uses_engine(&[
+            "--docker_socket=/a",
+            "--containerizers=mesos"
+        ]));
     }
 }

@@ -3,7 +3,9 @@
 
 use super::Change;
 use serde_json::{Value, json};
+use tepui_core::time::Wall;
 use tepui_documents::{Kind, find_unknown_keys};
+use tepui_formats::chronos;
 use tepui_formats::short::{self, key_name};
 use tepui_services::Problem;
 
@@ -45,6 +47,9 @@ fn find(kind: Kind, short_kind: short::Kind, written: &Value) -> Vec<Problem> {
         problems.push(Problem::new(key.path, message));
     }
     problems.extend(without_effect(&expanded));
+    if short_kind == short::Kind::Job {
+        problems.extend(dropped_needs(&expanded));
+    }
     problems
 }
 
@@ -55,6 +60,24 @@ fn without_effect(expanded: &short::Expanded) -> Vec<Problem> {
         Problem::new(&one.path, message)
     };
     expanded.ignored.iter().map(describe).collect()
+}
+
+fn dropped_needs(job: &short::Expanded) -> Vec<Problem> {
+    // An invalid job is refused later, with its own error.
+    let (None, Ok((read, _))) = (
+        job.errors().next(),
+        tepui_formats::job(&job.definition, Wall(0)),
+    ) else {
+        return Vec::new();
+    };
+    let dropped = chronos::read::dropped_needs(&job.definition, &read);
+    let describe = |(need, why)| {
+        Problem::new(
+            "/",
+            format!("{} would run without {need}: {why}.", read.name),
+        )
+    };
+    dropped.into_iter().map(describe).collect()
 }
 
 /// Only `id` and `name` tell an app from a job, so an unknown key may belong to the other kind.
@@ -84,6 +107,15 @@ mod tests {
     }
 
     #[test]
+    fn a_job_that_would_lack_its_secrets_or_gpus_is_refused() {
+        let variables = json!([{ "name": "A", "secret": "undeclared" }]);
+        let job = json!({ "name": "j", "command": "x", "environmentVariables": variables });
+        assert!(messages(job)[0].starts_with("j would run without its secrets: "));
+        let job = json!({ "name": "j", "command": "x", "gpus": 0.5 });
+        assert!(messages(job)[0].starts_with("j would run without GPUs: "));
+    }
+
+    #[test]
     fn what_the_writers_produce_has_no_ignored_key() {
         let app = json!({
             "id": "/a", "image": "i", "port": 80, "health": "/", "publish": "a.example",
@@ -97,7 +129,7 @@ mod tests {
             assert_eq!(messages(tepui_formats::write_app(&read[0])), [""; 0]);
         }
         let job = json!({ "name": "j", "image": "i", "cmd": "x", "env": { "A": "b" } });
-        let (job, _) = tepui_formats::job(&job, tepui_core::time::Wall(0)).unwrap();
+        let (job, _) = tepui_formats::job(&job, Wall(0)).unwrap();
         assert_eq!(messages(tepui_formats::write_job(&job)), [""; 0]);
     }
 }

@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
+use tepui_core::access::Mode;
 use tepui_core::durable::WriteSequence;
 use tepui_core::ids::MasterId;
 use tepui_core::log::{Damage, Incarnation, Recovered, Snapshot, Write, rescue};
@@ -93,6 +94,11 @@ pub(super) fn rescue(from: &Path, to: &Path, master: &Member) -> Result<ExitCode
     let start = crate::cli::host::keep_only(master, to, rescued.registry.access())?;
     write_first_master(&mut rescued, to, master)?;
     report(to, &rescued);
+    if !from.is_dir() && rescued.registry.access().mode == Mode::Secure {
+        say::line(format_args!(
+            "Tokens and hosts that were revoked after this file was saved work again: revoke them."
+        ));
+    }
     match start {
         Some(start) => say::line(format_args!(
             "This is a new cluster: masters of the old one cannot join it with their old files. \

@@ -59,6 +59,22 @@ fn schedulers_that_are_root_run_plain_tasks_but_not_as_root() {
 }
 
 #[test]
+fn a_command_whose_output_has_a_gap_fails_in_a_pipe() {
+    let site = Cluster::start(1, 1);
+    let _schedulers = [site.service(&[]), site.cron(&[])];
+    find_schedulers(&site);
+    // The file grows by a gigabyte at once, so rotation deletes output before it can be read.
+    let script = "truncate -s 1G stdout; until test -e stdout.4; do sleep 0.02; done";
+    let small_files = "--env=TEPUI_OUTPUT_FILE_SIZE=4KB";
+    for (end, expected) in [("true", 1), ("exit 3", 3)] {
+        let script = format!("{script}; {end}");
+        let (code, _, errors) = run(&site, &["run", small_files, "--", &script]);
+        assert!(errors.contains("no longer kept"), "{errors}");
+        assert_eq!(code, expected, "{errors}");
+    }
+}
+
+#[test]
 fn run_reads_a_file_from_windows_and_prints_the_hints() {
     let site = Cluster::start(1, 0);
     let _schedulers = [site.service(&[]), site.cron(&[])];

@@ -38,13 +38,8 @@ pub fn add_hints(posted: &Value, job: &Job, hints: &mut Hints) {
         );
     }
     let mut say = |text: &str| hints.add(&format!("{name}: {text}."));
-    if job.secrets.is_empty()
-        && let Err(why) = Fields::of(posted, "it").and_then(|posted| secrets::add(posted, job))
-    {
-        say(&format!("it runs without its secrets: {why}"));
-    }
-    if let Err(why) = Fields::of(posted, "it").and_then(|posted| gpus(posted, job)) {
-        say(&format!("it runs without GPUs: {why}"));
+    for (need, why) in dropped_needs(posted, job) {
+        say(&format!("it runs without {need}: {why}"));
     }
     let given = &posted["container"];
     let Some(container) = &job.container else {
@@ -66,6 +61,22 @@ pub fn add_hints(posted: &Value, job: &Job, hints: &mut Hints) {
     if job.network_group.is_none() {
         hints.add_of_container(name, container, false);
     }
+}
+
+/// What `job` lacks although `long`, its definition in the long form, asks for it, and why. Chronos
+/// ignores these keys, so its API accepts the job.
+#[must_use]
+pub fn dropped_needs(long: &Value, job: &Job) -> Vec<(&'static str, String)> {
+    let mut dropped = Vec::new();
+    if job.secrets.is_empty()
+        && let Err(why) = Fields::of(long, "it").and_then(|long| secrets::add(long, job))
+    {
+        dropped.push(("its secrets", why));
+    }
+    if let Err(why) = Fields::of(long, "it").and_then(|long| gpus(long, job)) {
+        dropped.push(("GPUs", why));
+    }
+    dropped
 }
 
 fn is_given(value: &Value) -> bool {

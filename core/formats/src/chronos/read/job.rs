@@ -84,10 +84,8 @@ pub fn post(value: &Value, defaults: &Defaults, now: Wall) -> Result<Post, Error
         return Err(in_job(short::describe(problem)));
     }
     let mut plain = job(name.clone(), fields, defaults, now).map_err(in_job)?;
-    // Earlier releases ignored `gpus`, so GPUs that the job cannot get are no error. `add_hints`
-    // reports them.
+    // Chronos ignores `gpus` and secrets, so invalid ones are no error. See `dropped_needs`.
     plain.gpus = gpus(fields, &plain).unwrap_or(0);
-    // Invalid secret references are not an error. `add_hints` reports them.
     let with_secrets = secrets::add(fields, &plain).ok().flatten();
     let mut job = with_secrets.unwrap_or(plain);
     let read = options::read(&long.definition);

@@ -7,7 +7,7 @@ mod job;
 mod options;
 mod secrets;
 
-pub use hints::add_hints;
+pub use hints::{add_hints, dropped_needs};
 pub use job::{Defaults, post};
 pub(crate) use secrets::problem as secrets_problem;
 

@@ -4,7 +4,7 @@ mod download;
 pub mod job;
 mod stream;
 
-pub use stream::Streams;
+pub use stream::{Copied, Streams};
 
 use super::run::{Flags, result_of};
 use super::{make, report, send, wait};
@@ -262,7 +262,7 @@ fn follow(session: &mut Session<'_, '_>, flags: &Flags, job: &str, done: &Done) 
         Err(failure) => return Err(unfinished(failure, of, job)),
     };
     let shown = if consent.json {
-        report(session, consent, &run, "")
+        report(session, consent, &run, "").map(|()| Copied::Whole)
     } else {
         streams.show_rest(session, last_task(&run), &framework)
     };
@@ -281,7 +281,7 @@ fn follow(session: &mut Session<'_, '_>, flags: &Flags, job: &str, done: &Done) 
         Err(failure) if failure.code > SIGNAL_BASE || ending == Some("killed") => {
             Err(Failure::new(failure.code, session.shown(&run.note())))
         }
-        result => shown.and(result),
+        result => shown.and_then(|copied| result.and(copied.result())),
     })
 }
 

@@ -46,8 +46,7 @@ pub struct Flags {
     #[arg(conflicts_with_all = OF_COMMANDS)]
     pub(super) file: Option<PathBuf>,
     /// Refuse a Compose file that has settings without an effect in Tepui, instead of warning
-    /// about them. Other files are always read that strictly. With --dry-run, it implies
-    /// --must-fit.
+    /// about them. With --dry-run, it implies --must-fit.
     #[arg(long, requires = "file", conflicts_with = "job")]
     pub(super) strict: bool,
     /// Refuse to change an app, a group or a job that exists already.

@@ -38,6 +38,7 @@ pub struct Download {
     offset: u64,
     /// The beginning of a line that is not complete yet. It counts towards `offset`.
     rest: Vec<u8>,
+    has_gap: bool,
 }
 
 impl Download {
@@ -46,12 +47,18 @@ impl Download {
             stream,
             offset: 0,
             rest: Vec::new(),
+            has_gap: false,
         }
     }
 
     /// The offset of the first byte that was not shown.
     pub const fn shown(&self) -> u64 {
         self.offset - self.rest.len() as u64
+    }
+
+    /// Whether some output was deleted before it was read.
+    pub const fn has_gap(&self) -> bool {
+        self.has_gap
     }
 
     /// Shows new output of the task with the API path `task`.
@@ -90,6 +97,7 @@ impl Download {
         self.show_rest(session)?;
         report_missed(session, first - self.offset);
         self.offset = first;
+        self.has_gap = true;
         Ok(Progress::HasMore)
     }
 

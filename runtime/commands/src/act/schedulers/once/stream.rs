@@ -20,6 +20,35 @@ pub struct Streams {
     write_failure: Option<Failure>,
 }
 
+/// Whether all of a command's standard output has reached the file or pipe that it goes to.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Copied {
+    #[default]
+    Whole,
+    Incomplete,
+}
+
+impl Copied {
+    /// On a terminal, the user sees what is missing, and no program takes the rest for the whole.
+    fn with_gap(session: &Session<'_, '_>) -> Copied {
+        match session.around.screen {
+            Some(_) => Copied::Whole,
+            None => Copied::Incomplete,
+        }
+    }
+
+    /// The result of a command that has succeeded.
+    pub fn result(self) -> Result<(), Failure> {
+        match self {
+            Copied::Whole => Ok(()),
+            Copied::Incomplete => Err(Failure::new(
+                code::FAILED,
+                "the command has succeeded, but its standard output is incomplete",
+            )),
+        }
+    }
+}
+
 impl Default for Streams {
     fn default() -> Streams {
         Streams {
@@ -73,16 +102,20 @@ impl Streams {
         session: &mut Session<'_, '_>,
         task_id: Option<&str>,
         framework: &str,
-    ) -> Result<(), Failure> {
+    ) -> Result<Copied, Failure> {
         if let Some(failure) = self.write_failure {
             return Err(failure);
         }
         let Some(task_id) = task_id else {
-            return Ok(());
+            return Ok(Copied::Whole);
         };
         let path = task_path(task_id, framework);
         let Err(mut failure) = self.show_all(session, &path) else {
-            return Ok(());
+            let [stdout, _] = &self.downloads;
+            return Ok(match stdout.has_gap() {
+                true => Copied::with_gap(session),
+                false => Copied::Whole,
+            });
         };
         if failure.code == code::UNREAD {
             return Err(failure);
@@ -92,7 +125,7 @@ impl Streams {
             failure = explained(&failure, &row, "stdout");
         }
         session.hint(format_args!("Output is missing: {}", failure.message));
-        Ok(())
+        Ok(Copied::with_gap(session))
     }
 
     fn shown(&self) -> [u64; 2] {

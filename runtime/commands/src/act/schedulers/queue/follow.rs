@@ -1,6 +1,6 @@
 //! Waits for a submission, or for one of its members.
 
-use crate::act::schedulers::once::{SIGNAL_BASE, Streams};
+use crate::act::schedulers::once::{Copied, SIGNAL_BASE, Streams};
 use crate::act::schedulers::wait::Watch;
 use crate::failure::{Failure, code};
 use crate::session::Session;
@@ -29,7 +29,7 @@ pub fn run(
     let mut watch = Watch::new(session.now(), timeout);
     let path = of.path("queue", &address.to_string());
     let ended = until_ended(session, &mut watch, &path, address, is_json);
-    let view = ended.map_err(|failure| match failure.code {
+    let (view, copied) = ended.map_err(|failure| match failure.code {
         code::TIMEOUT => {
             let again = command(of, "wait", address);
             let text = format!("--timeout expired; the submission continues: see `{again}`");
@@ -42,7 +42,7 @@ pub fn run(
         write_json(session, &body)?;
     }
     match only_member(&view, address) {
-        Some(member) => result_of_member(session, member),
+        Some(member) => result_of_member(session, member).and(copied.result()),
         None => result_of_array(session, of, &view.row),
     }
 }
@@ -61,7 +61,7 @@ fn until_ended(
     path: &str,
     address: Address,
     is_json: bool,
-) -> Result<SubmissionDetail, Failure> {
+) -> Result<(SubmissionDetail, Copied), Failure> {
     let path = format!("{path}&brief=true");
     let began = session.now();
     let mut progress = String::new();
@@ -109,7 +109,7 @@ fn until_ended(
             }
         }
         if has_ended {
-            return Ok(view);
+            return Ok((view, output.copied));
         }
         for _ in 0..pauses {
             watch.pause(session)?;
@@ -124,6 +124,8 @@ struct Output {
     task_id: Option<String>,
     /// `None` once all output of that task was shown.
     streams: Option<Streams>,
+    /// What became of the output of the latest attempt that has ended.
+    copied: Copied,
 }
 
 impl Output {
@@ -150,10 +152,10 @@ impl Output {
     }
 
     fn finish(&mut self, session: &mut Session<'_, '_>, framework: &str) -> Result<(), Failure> {
-        match self.streams.take() {
-            Some(streams) => streams.show_rest(session, self.task_id.as_deref(), framework),
-            None => Ok(()),
+        if let Some(streams) = self.streams.take() {
+            self.copied = streams.show_rest(session, self.task_id.as_deref(), framework)?;
         }
+        Ok(())
     }
 }
 
