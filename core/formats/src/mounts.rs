@@ -46,7 +46,8 @@ pub(crate) fn read(entry: &Value) -> Result<Option<Mount>, String> {
 
 fn only_keys(object: &Value, known: &[&str]) -> Result<(), String> {
     let mut all = object.as_object().into_iter().flatten();
-    match all.find(|(key, value)| !known.contains(&key.as_str()) && !value.is_null()) {
+    let is_known = |key: &str| known.contains(&key) || crate::short::is_for_others(key);
+    match all.find(|(key, value)| !is_known(key) && !value.is_null()) {
         Some((key, _)) => Err(format!("'{key:.40}' is unknown for a named volume")),
         None => Ok(()),
     }

@@ -132,7 +132,10 @@ fn entries(item: &Value, kind: Kind, earlier: &[Value]) -> Result<Vec<Value>, Mi
     };
     // A misspelled key could make a mount writable, or a secret readable.
     let is_known = |key: &str| key == "path" || key == *source || others.contains(&key);
-    if let Some(key) = keys.keys().find(|key| !is_known(key)) {
+    if let Some(key) = keys
+        .keys()
+        .find(|key| !is_known(key) && !super::is_for_others(key))
+    {
         let others = others.join(" and ");
         let why = format!("is unknown here: beside path and {source}, an entry can have {others}");
         return Err(Mistake::at(key, why));
@@ -173,7 +176,7 @@ fn named(item: &Value, kind: Kind) -> Result<Value, Mistake> {
     }
     let is_known = |key: &str| key == "path" || key == "volume" || others.contains(&key);
     let mut all = item.as_object().into_iter().flatten();
-    if let Some((key, _)) = all.find(|(key, _)| !is_known(key)) {
+    if let Some((key, _)) = all.find(|(key, _)| !is_known(key) && !super::is_for_others(key)) {
         let others = others.join(" and ");
         let why = format!("is unknown here: beside path and volume, an entry can have {others}");
         return Err(Mistake::at(key, why));

@@ -108,11 +108,25 @@ fn common_mistakes_name_their_place_and_the_remedy() {
 }
 
 #[test]
-fn a_relative_host_path_keeps_its_meaning_with_a_warning() {
+fn a_relative_host_path_with_the_name_of_a_volume_is_refused() {
     let mut definition = shop(&json!({ "data": {} }), &Value::Null);
     let volume = json!({ "containerPath": "/d", "hostPath": "data", "mode": "RW" });
     definition["apps"][0]["container"] = json!({ "volumes": [volume] });
-    let (group, hints) = read(&definition);
-    assert!(!group.apps.unwrap()[0].has_mounts());
-    assert!(hints.contains("NOT the group's volume"), "{hints}");
+    let error = format!("{:?}", app_or_group(&definition).unwrap_err());
+    assert!(error.contains("deleted with the task"), "{error}");
+}
+
+#[test]
+fn keys_for_other_programs_pass_in_objects_with_fixed_keys() {
+    let backup = json!({ "every": "1h", "x-a": 1 });
+    let volumes = json!({ "data": { "size": "1Gi", "backup": backup, "x-a": 1 } });
+    let mounts = json!([
+        { "volume": "data", "path": "/data", "x-a": 1 },
+        { "host": "/etc/ssl", "path": "/ssl", "x-a": 1 },
+    ]);
+    let mut definition = shop(&volumes, &mounts);
+    definition["apps"][0]["rollout"] = json!({ "deadlineSeconds": 60, "x-a": 1 });
+    definition["apps"][0]["timeouts"] = json!({ "x-a": 1 });
+    assert_eq!(mistakes(Kind::Group, &definition), "");
+    assert_eq!(read(&definition).1, "");
 }

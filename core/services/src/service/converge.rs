@@ -8,7 +8,7 @@ use super::mounts::is_absent_writer;
 use super::tasks::{Class, Condition, empty_census};
 use super::{Context, Service};
 use crate::api::{ActionKind, KillCause, Task};
-use crate::definition::{App, KillSelection};
+use crate::definition::{App, KillSelection, UnreachableStrategy};
 use crate::placement::UpgradeLimits;
 use crate::placement::step::{Counts, Group, Limits, Reason, Step, Tally, next_step};
 use alloc::collections::{BTreeMap, BinaryHeap};
@@ -118,6 +118,9 @@ impl Service {
             }
             Step::Kill(..) => unreachable!("all kills were carried out"),
         }
+        if app.unreachable == UnreachableStrategy::Disabled {
+            self.missing = self.missing.saturating_sub(self.unhealthy_ends());
+        }
         if limits.hold.is_some() {
             // The rolling update is paused or waits for a promotion, so it cannot finish yet.
             return false;
@@ -139,6 +142,17 @@ impl Service {
             || self.awaited_ends() > 0
             || self.tasks.count(is_unwanted) > 0;
         has_enough_ready && !has_leftovers
+    }
+
+    /// The number of tasks that were killed for failing the leader's probes, and have not ended.
+    /// Their host may only be cut off, so they may still run.
+    fn unhealthy_ends(&self) -> usize {
+        let ending = self
+            .tasks
+            .members(|class| class.condition == Condition::Ending);
+        ending
+            .filter(|task| task.kill == Some(KillCause::Unhealthy))
+            .count()
     }
 
     /// The number of stopping tasks for which a deployment waits.

@@ -51,6 +51,27 @@ fn failures_count_after_the_grace_period_and_get_the_task_killed() {
     assert_eq!(bench.services.deployments(), []);
 }
 
+#[test]
+fn an_app_that_must_not_run_twice_waits_for_the_end_of_an_unhealthy_task() {
+    let mut bench = Bench::new();
+    let app = App {
+        unreachable: UnreachableStrategy::Disabled,
+        ..checked(HealthProtocol::Http)
+    };
+    bench.change(put(&app));
+    let task = bench.start().remove(0);
+    bench.answer_probes(200);
+    fail_probes_for(&mut bench, 20 * SECOND);
+    assert_eq!(bench.count("/web", |task| task.kill.is_some()), 1);
+    assert_eq!(bench.offer().len(), 0);
+    bench.report(&task, TaskState::Unreachable);
+    bench.wait(3600 * SECOND);
+    assert_eq!(bench.offer().len(), 0);
+    bench.report(&task, TaskState::GoneByOperator);
+    bench.wait(10 * SECOND);
+    assert_eq!(bench.offer().len(), 1);
+}
+
 /// Advances the time by `duration`, and fails every probe meanwhile.
 fn fail_probes_for(bench: &mut Bench, duration: Duration) {
     let end = bench.now.mono + duration;

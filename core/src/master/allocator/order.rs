@@ -22,8 +22,8 @@ use thiserror::Error;
 /// The maximum number of classes of typical tasks. Ranking an agent takes time for each class.
 pub const CLASSES_MAX: usize = 16;
 
-/// The order in which the allocator offers agents: as ranked by a placement policy, or random (the
-/// default).
+/// The order in which the allocator offers agents: as ranked by a placement policy, or random, as in
+/// Mesos.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct AgentOrder(Policy);
@@ -43,6 +43,10 @@ pub struct UnknownOrder {
 }
 
 impl AgentOrder {
+    /// The default of Tepui's masters. It has the fewest failed launches in
+    /// `reports/published/planner.md`.
+    pub const USUAL: AgentOrder = AgentOrder(Policy::GpuPacking);
+
     /// All valid orders. `GpuClustering` is not among them, because the allocator has no record of
     /// the kinds of tasks on an agent.
     pub fn all() -> impl Iterator<Item = AgentOrder> {

@@ -111,8 +111,7 @@ impl Default for Config {
     fn default() -> Config {
         let mut config = Config {
             agent_ping_timeout: Duration::from_secs(3),
-            // The order with the fewest failed launches in `reports/published/planner.md`.
-            agent_order: "gpupacking".parse().expect("it is the name of an order"),
+            agent_order: AgentOrder::USUAL,
             offer_timeout: Some(Duration::from_secs(30)),
             mass_failure_timeout: Some(Duration::from_mins(10)),
             hold_timeout: Some(Duration::from_mins(5)),

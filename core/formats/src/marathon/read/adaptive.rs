@@ -70,7 +70,7 @@ fn setting<T>(
 /// safeguard.
 fn refuse_unknown(json: &Field<'_>, keys: &str) {
     let is_known = |key: &str| key == "currentInstances" || keys.split(", ").any(|one| one == key);
-    for (_, field) in json.entries().filter(|(key, _)| !is_known(key)) {
+    for (_, field) in json.own_entries().filter(|(key, _)| !is_known(key)) {
         field.invalid(format!("is unknown: use {keys}"));
     }
 }

@@ -45,10 +45,7 @@ pub fn policy_with(json: &Field<'_>, others: &[&str]) -> Option<BackupPolicy> {
         json.invalid("must be a period such as daily, an object with `every`, or none");
         return None;
     }
-    refuse_unknown(
-        json,
-        &[&KEYS[..], &CALENDAR_KEYS, &RESTORE_KEYS, others].concat(),
-    );
+    json.refuse_unknown(&[&KEYS[..], &CALENDAR_KEYS, &RESTORE_KEYS, others].concat());
     let timeout = json.at("timeoutSeconds").seconds();
     let [daily, weekly, monthly] = CALENDAR_KEYS.map(|key| json.at(key).count().unwrap_or(0));
     Some(BackupPolicy {
@@ -67,14 +64,6 @@ pub fn policy_with(json: &Field<'_>, others: &[&str]) -> Option<BackupPolicy> {
     })
 }
 
-fn refuse_unknown(json: &Field<'_>, known: &[&str]) {
-    for (key, field) in json.entries() {
-        if !known.contains(&key) {
-            field.invalid(format!("is unknown: use {}", known.join(", ")));
-        }
-    }
-}
-
 fn test(json: &Field<'_>) -> Option<RestoreTest> {
     if json.is_missing() {
         return None;
@@ -83,7 +72,7 @@ fn test(json: &Field<'_>) -> Option<RestoreTest> {
         json.invalid("must have a command, as in {every: weekly, command: ./check}");
         return None;
     }
-    refuse_unknown(json, &["every", "command"]);
+    json.refuse_unknown(&["every", "command"]);
     Some(RestoreTest {
         every: period(&json.at("every")).unwrap_or(RestoreTest::EVERY),
         command: json.at("command").required().string()?,

@@ -5,6 +5,7 @@
 
 use crate::Hints;
 use crate::marathon::{Error, Mismatch, PROBLEMS_MAX, WrongType};
+use crate::short::is_for_others;
 use alloc::borrow::ToOwned;
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -313,6 +314,18 @@ impl<'a> Field<'a> {
         let entries = self.expect(Mismatch::NotObject, Value::as_object);
         let keys = entries.into_iter().flat_map(serde_json::Map::keys);
         keys.map(|key| (key.as_str(), self.at(key)))
+    }
+
+    /// The entries of an object with fixed keys, without those for other programs.
+    pub(super) fn own_entries(&self) -> impl Iterator<Item = (&'a str, Field<'a>)> {
+        self.entries().filter(|(key, _)| !is_for_others(key))
+    }
+
+    /// Reports each key of this object that is not among the `known` ones.
+    pub(super) fn refuse_unknown(&self, known: &[&str]) {
+        for (_, field) in self.own_entries().filter(|(key, _)| !known.contains(key)) {
+            field.invalid(format!("is unknown: use {}", known.join(", ")));
+        }
     }
 
     /// Reads an object whose values are strings.

@@ -60,15 +60,6 @@ fn one_or_many<'a>(field: &Field<'a>) -> Vec<Field<'a>> {
     }
 }
 
-/// Rejects unknown keys, because a typo would silently change what is exposed.
-fn refuse_unknown(json: &Field<'_>, keys: &[&str]) {
-    for (key, field) in json.entries() {
-        if !keys.contains(&key) {
-            field.invalid(format!("is unknown: use {}", keys.join(", ")));
-        }
-    }
-}
-
 fn publish(json: &Field<'_>, routing: &mut Routing) {
     routing.published = one_or_many(json).iter().filter_map(publication).collect();
 }
@@ -88,7 +79,7 @@ fn publication(json: &Field<'_>) -> Option<Publication> {
         json.invalid("must be a domain, or an object with a domain or a tcpPort");
         return None;
     }
-    refuse_unknown(json, &[&SITE_KEYS[..], &["tcpPort"][..]].concat());
+    json.refuse_unknown(&[&SITE_KEYS[..], &["tcpPort"][..]].concat());
     let listener = if !json.at("tcpPort").is_missing() {
         Listener::Tcp(tcp_port(json)?)
     } else if !json.at("domain").is_missing() {
@@ -150,7 +141,7 @@ fn tls(json: &Field<'_>) -> Option<Tls> {
         json.invalid("must be auto, none, or {secret: NAME} for your own certificate");
         return None;
     }
-    refuse_unknown(json, &["secret"]);
+    json.refuse_unknown(&["secret"]);
     json.at("secret").string().map(Tls::Secret)
 }
 
@@ -196,7 +187,7 @@ fn group(json: &Field<'_>) -> Option<PathId> {
 
 fn timeouts(json: &Field<'_>, routing: &mut Routing) {
     if json.value().is_object() {
-        refuse_unknown(json, &TIMEOUT_KEYS);
+        json.refuse_unknown(&TIMEOUT_KEYS);
     } else if !json.is_empty() {
         json.invalid(format!(
             "must be an object with any of {}",

@@ -31,7 +31,7 @@ pub struct GroupContext<'a> {
 /// Whether a definition without members is a group, because it has only named volumes.
 pub(super) fn has_only_volumes(definition: &Value) -> bool {
     let is_of_group = |key: &String| {
-        matches!(key.as_str(), "id" | "volumes" | "dependencies") || key.starts_with("x-")
+        matches!(key.as_str(), "id" | "volumes" | "dependencies") || short::is_for_others(key)
     };
     let is_name = |item: &Value| item.as_str().is_some_and(|text| !text.contains(':'));
     let has_volumes = match &definition["volumes"] {
@@ -87,10 +87,10 @@ impl Reader<'_> {
         let list = json.at("apps");
         for (item, app) in list.objects().zip(group.apps.iter().flatten()) {
             self.check_mounts(&item, app);
-            self.hint_at_host_paths(&item, app);
+            self.check_host_paths(&item, app);
         }
         for pod in group.pods.iter().flatten() {
-            self.hint_at_pod(json, pod);
+            self.check_pod(json, pod);
         }
         let list = json.at("groups");
         for (item, inner) in list.objects().zip(group.groups.iter().flatten()) {
@@ -134,8 +134,8 @@ impl Reader<'_> {
         (edits <= (word.len() / 3).max(2)).then_some(meant)
     }
 
-    /// A relative `hostPath` means a directory in the sandbox, as it did before named volumes.
-    fn hint_at_host_paths(&self, json: &Field<'_>, app: &App) {
+    /// A relative `hostPath` is a directory in the sandbox, which must not be taken for a volume.
+    fn check_host_paths(&self, json: &Field<'_>, app: &App) {
         let own = app.persistent_volumes();
         for volume in app.container.iter().flat_map(|own| &own.volumes) {
             if let VolumeSource::Host(name) = &volume.source
@@ -144,26 +144,26 @@ impl Reader<'_> {
                 && reaches(app, name, &self.declared)
             {
                 let path = &volume.container_path;
-                let text = format!(
-                    "hostPath {name} is NOT the group's volume, and its files are LOST with the \
-                     task. Write `volumes: [{{volume: {name}, path: {path}}}]`"
-                );
-                json.hint(&app.id, &text);
+                json.at("container").at("volumes").invalid(format!(
+                    "hostPath {name} would be a directory that is deleted with the task. For the \
+                     group's volume, write `volumes: [{{volume: {name}, path: {path}}}]`. \
+                     Otherwise, choose another name."
+                ));
             }
         }
     }
 
-    fn hint_at_pod(&self, json: &Field<'_>, app: &App) {
+    fn check_pod(&self, json: &Field<'_>, app: &App) {
         for volume in app.pod.iter().flat_map(|pod| &pod.volumes) {
             let name = &volume.name;
             if matches!(volume.source, PodVolumeSource::Ephemeral)
                 && reaches(app, name, &self.declared)
             {
-                let text = format!(
-                    "its volume {name} is NOT the group's volume, and its files are LOST with the \
-                     instance. Only apps and jobs can mount named volumes"
-                );
-                json.hint(&app.id, &text);
+                let id = &app.id;
+                json.at("pods").invalid(format!(
+                    "the volume {name} of {id} would be deleted with its instance, because only \
+                     apps and jobs can mount the group's volume. Choose another name."
+                ));
             }
         }
     }
@@ -253,6 +253,7 @@ fn volume(name: &str, json: &Field<'_>, group: &PathId) -> GroupVolume {
                 "is not supported: remove it. To share a volume between groups, define it in a \
                  group that contains both. To bring data in, use `tepui volumes import`",
             ),
+            _ if short::is_for_others(key) => {}
             _ => field.invalid("is unknown: a volume can have size and backup"),
         }
     }

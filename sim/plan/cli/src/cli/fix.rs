@@ -227,7 +227,7 @@ fn other_order(
     runs: &[Run<'_>],
     settings: &Settings,
 ) -> Result<Option<AgentOrder>, PlanError> {
-    if settings.agent_order != AgentOrder::default() {
+    if settings.agent_order != AgentOrder::USUAL {
         return Ok(None);
     }
     for order in AgentOrder::all().filter(|order| *order != settings.agent_order) {

@@ -95,7 +95,7 @@ pub(super) struct WhatIf {
     #[arg(long, value_name = "ROLE=WEIGHT")]
     weight: Vec<WeightChange>,
     /// The order in which the master offers agents, as in the master's flag of the same name.
-    #[arg(long = "agent-order", value_name = "ORDER", default_value_t)]
+    #[arg(long = "agent-order", value_name = "ORDER", default_value_t = AgentOrder::USUAL)]
     agent_order: AgentOrder,
     /// Read changes from this YAML file: lists under `lose`, `add`, `grow`, `quota`, `weight`.
     #[arg(long, value_name = "FILE")]

@@ -27,7 +27,7 @@ impl MoveRequest<'_> {
             field,
             settings: Settings {
                 policy: filled.policy,
-                agent_order: AgentOrder::default(),
+                agent_order: AgentOrder::USUAL,
                 seed: self.arguments.filling().seed,
                 shapes: Vec::new(),
             },
