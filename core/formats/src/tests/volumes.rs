@@ -4,6 +4,7 @@ use super::short::mistakes;
 use crate::marathon::write::{group_volumes, object};
 use crate::short::Kind;
 use crate::{app_or_group, apps, write_app};
+use alloc::format;
 use alloc::string::String;
 use serde_json::{Value, json};
 use tepui_services::{Change, GroupUpdate, UnreachableStrategy};

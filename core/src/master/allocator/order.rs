@@ -22,8 +22,8 @@ use thiserror::Error;
 /// The maximum number of classes of typical tasks. Ranking an agent takes time for each class.
 pub const CLASSES_MAX: usize = 16;
 
-/// The order in which the allocator offers agents: as ranked by a placement policy, or random, as in
-/// Mesos.
+/// The order in which the allocator offers agents: as ranked by a placement policy, or random, as
+/// in Mesos.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct AgentOrder(Policy);

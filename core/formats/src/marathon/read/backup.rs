@@ -1,7 +1,6 @@
 //! Reads `backup`, from its key or from the label that stands for it.
 
 use super::{Field, from_label};
-use alloc::format;
 use core::time::Duration;
 use tepui_services::{App, BackupPolicy, CalendarRetention, RestoreTest};
 
