@@ -223,11 +223,11 @@ fn a_container_with_an_unreadable_record_is_kept_and_reported() {
     let mut files = fs::read_dir(run.join("containers")).unwrap().flatten();
     let found = files.find_map(|file| Some((file.path(), read(&file.path())?)));
     let (path, record): (_, serde_json::Value) = found.unwrap();
-    assert_eq!(record["version"], 2);
+    assert_eq!(record["version"], 3);
     let of_watchdog = until("the watchdog has its record", || {
         read(&run.join("networks"))
     });
-    assert_eq!(of_watchdog["version"], 2);
+    assert_eq!(of_watchdog["version"], 3);
 
     fs::write(&path, r#"{"version":9}"#).unwrap();
     replace(&mut host, &["--resources=cpus:8;mem:4096;disk:4096"]);

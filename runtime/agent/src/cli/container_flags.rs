@@ -12,7 +12,6 @@ use crate::container::registry::{DefaultRegistry, pull_ahead};
 use crate::container::roots::Roots;
 use crate::container::run_dir::name_of;
 use crate::container::sandbox::WorkDir;
-use clap::builder::ArgPredicate;
 use clap::{Args, ValueEnum};
 use std::convert::Infallible;
 use std::fmt;
@@ -25,6 +24,7 @@ use tepui_http::BlockedAddresses;
 use tepui_images::{Credentials, Options, Reference};
 use tepui_isolation::network::{AddressRange, Networks, Settings};
 
+const USUAL_SOCKET: &str = "/var/run/docker.sock";
 const USUAL_PLUGINS: &str = "/usr/lib/cni:/opt/cni/bin";
 
 /// The runtime for containers.
@@ -88,22 +88,19 @@ pub(crate) struct ContainerFlags {
     #[arg(long, env = "TEPUI_DOCKER_STORE_DIR")]
     pub(super) docker_store_dir: Option<PathBuf>,
     /// The container runtimes. The agent runs Docker images itself. With docker,mesos it uses
-    /// Docker Engine for tasks of type DOCKER, which isolates them less. --docker_socket implies
-    /// that.
+    /// Docker Engine for tasks of type DOCKER, which isolates them less.
     #[arg(
         long,
         env = "TEPUI_CONTAINERIZERS",
         value_delimiter = ',',
-        default_value = "mesos",
-        // Clap fills in defaults in the order of the fields, so only a given socket is present.
-        default_values_if("docker_socket", ArgPredicate::IsPresent, ["docker", "mesos"])
+        default_value = "mesos"
     )]
     pub(super) containerizers: Vec<Containerizer>,
     /// The socket of Docker Engine.
     #[arg(
         long,
         env = "TEPUI_DOCKER_SOCKET",
-        default_value = "/var/run/docker.sock"
+        default_value = USUAL_SOCKET
     )]
     pub(super) docker_socket: PathBuf,
     /// The named volumes of Docker Engine that tasks may mount, for example pgdata,web-* [default:
@@ -237,6 +234,9 @@ impl ContainerFlags {
         let records = work_dir.root().join("meta/docker");
         if !takes_tasks {
             if !fs::read_dir(&records).is_ok_and(|mut entries| entries.next().is_some()) {
+                if self.docker_socket.as_os_str() != USUAL_SOCKET {
+                    tracing::warn!("--docker_socket needs --containerizers=docker,mesos");
+                }
                 return Ok(None);
             }
             tracing::warn!(
@@ -294,34 +294,5 @@ impl ContainerFlags {
             plugin_timeout: PLUGIN_TIMEOUT,
         };
         Networks::new(settings, Arc::new(AgentChildren::new(reaper)))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{ContainerFlags, Containerizer};
-    use clap::Parser;
-
-    #[derive(Parser)]
-    struct Agent {
-        #[command(flatten)]
-        containers: ContainerFlags,
-    }
-
-    #[test]
-    fn a_given_socket_selects_the_engine() {
-        let uses_engine = |flags: &[&str]| {
-            let agent = Agent::parse_from([&["agent"], flags].concat());
-            agent
-                .containers
-                .containerizers
-                .contains(&Containerizer::Docker)
-        };
-        assert!(!uses_engine(&[]));
-        assert!(uses_engine(&["--docker_socket=/a"]));
-        assert!(!uses_engine(&[
-            "--docker_socket=/a",
-            "--containerizers=mesos"
-        ]));
     }
 }

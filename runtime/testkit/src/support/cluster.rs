@@ -176,6 +176,11 @@ impl Cluster {
         if !flags.iter().any(|flag| flag.starts_with("--master=")) {
             command.arg(self.master_flag());
         }
+        let has = |name: &str| flags.iter().any(|flag| flag.starts_with(name));
+        // A test that names an engine wants its tasks to run there.
+        if has("--docker_socket=") && !has("--containerizers=") {
+            command.arg("--containerizers=docker,mesos");
+        }
         Node::daemon(command, address, &self.work_dir("agent", index))
     }
 
