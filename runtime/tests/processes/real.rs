@@ -42,7 +42,8 @@ const UNTESTED: &str = r#"
 cluster:
   masters: 1
   agents: 1
-  master: { leading: { agent_ping_timeout: 1s, max_agent_ping_timeouts: 3 } }
+  master:
+    leading: { agent_ping_timeout: 1s, max_agent_ping_timeouts: 3, mass_failure_timeout: null }
 workload:
   - apps:
       schedulers: 1
