@@ -162,17 +162,6 @@ impl AgentNode {
         let sequence = self.parked.issue();
         let write = Write::Snapshot(Arc::new(self.checkpoint.clone()));
         cx.push(Effect::Persist { sequence, write });
-        if self.checkpoint.cluster != 0 {
-            // Also write the cluster's id as a separate record, because agents of wire version 2
-            // ignore the id in a snapshot.
-            let write = Write::OfCluster {
-                cluster: self.checkpoint.cluster,
-                used_at: self.checkpoint.used_at,
-                is_duplicate: self.checkpoint.is_duplicate,
-            };
-            let sequence = self.parked.issue();
-            cx.push(Effect::Persist { sequence, write });
-        }
         cx.probe(Probe::Snapshot);
     }
 }

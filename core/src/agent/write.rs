@@ -125,9 +125,7 @@ pub enum Write {
         /// The operation whose outcome a master has acknowledged.
         uuid: OperationUuid,
     },
-    /// Records which cluster the agent belongs to. Snapshots of wire version 2 do not contain the
-    /// cluster's id, so this record is written again after each snapshot, in case the agent is
-    /// downgraded to that version.
+    /// Records which cluster the agent belongs to.
     OfCluster {
         /// The cluster's id.
         cluster: u64,

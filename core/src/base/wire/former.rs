@@ -1,4 +1,4 @@
-//! Converts an envelope to the schema of an earlier release, by removing the fields added since.
+//! Converts an envelope to the schema of the previous release, by removing the fields added since.
 //!
 //! This module reads only the schema that was pinned for that release, never the current types. So
 //! a type with an incompatible change fails here as it would in an older build.

@@ -36,7 +36,7 @@ pub struct TaskReport {
     pub latest_state: TaskState,
     /// The last status that the scheduler acknowledged, without the executor's data. It tells a new
     /// leader the container's addresses and the results of checks. If the next status explains the
-    /// task's end, it is that one. Absent in version 2 of the wire format.
+    /// task's end, it is that one.
     #[serde(default)]
     pub status: Option<Arc<TaskStatus>>,
 }
@@ -104,10 +104,10 @@ pub struct Reregistration {
     pub kept: Resources,
     /// Operations whose outcome is not acknowledged yet.
     pub operations: Vec<Arc<OperationReport>>,
-    /// The agent's report about its work directory. Absent before version 7 of the wire format.
+    /// The agent's report about its work directory.
     #[serde(default)]
     pub work_dir: Option<WorkDirReport>,
-    /// The agent's [`wire::VERSION`](crate::wire::VERSION); 0 before version 8.
+    /// The agent's [`wire::VERSION`](crate::wire::VERSION).
     #[serde(default)]
     pub version: u16,
     /// Whether executors of a framework that was torn down still run. Their tasks are not reported,
@@ -132,10 +132,10 @@ pub enum ToMaster {
         /// Dynamic reservations and persistent volumes that the agent kept when it lost an earlier
         /// id.
         kept: Resources,
-        /// The agent's report on its work directory. Absent before version 7 of the wire format.
+        /// The agent's report on its work directory.
         #[serde(default)]
         work_dir: Option<WorkDirReport>,
-        /// The agent's [`wire::VERSION`](crate::wire::VERSION); 0 before version 8.
+        /// The agent's [`wire::VERSION`](crate::wire::VERSION).
         #[serde(default)]
         version: u16,
     },
@@ -330,7 +330,7 @@ pub enum ToAgent {
         is_duplicate: bool,
     },
     /// Announces that the next [`ToAgent::Kill`] of this task is a preemption, so that the task's
-    /// last status says so even under another leader. An earlier release ignores this message.
+    /// last status says so even under another leader.
     Preempt {
         /// The task's framework.
         framework_id: FrameworkId,

@@ -177,11 +177,9 @@ pub enum Request {
         /// The scheduler's latest term. The request fails if an instance was elected since.
         term: u64,
     },
-    /// Changes hosts, principals, tokens or secrets: all of these changes, or none. All masters
-    /// must be of this release.
+    /// Changes hosts, principals, tokens or secrets: all of these changes, or none.
     ChangeAccess(Vec<access::Change>),
-    /// Sets whether claims may stop the tasks of a role and of its sub-roles. All masters must be
-    /// of this release.
+    /// Sets whether claims may stop the tasks of a role and of its sub-roles.
     SetPreemptible {
         /// The role.
         role: String,

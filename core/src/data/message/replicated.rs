@@ -105,10 +105,10 @@ pub enum ToMaster {
         /// If the instance was the scheduler's leader on its previous connection: its term, which
         /// it asks to continue.
         term: Option<u64>,
-        /// The instance's [`wire::VERSION`](crate::wire::VERSION); 0 before version 6.
+        /// The instance's [`wire::VERSION`](crate::wire::VERSION).
         #[serde(default)]
         version: u16,
-        /// The directives that the instance follows in `term`. `None` if it cannot read any.
+        /// The directives that the instance follows in `term`.
         #[serde(default)]
         directives: Option<Directives>,
     },
@@ -151,13 +151,13 @@ pub enum ToInstance {
         /// The sequence number of the last part of the scheduler's writes that the masters have
         /// stored in this term.
         stored: u64,
-        /// Whether the master reads claims.
+        /// Always true. An instance of release 0.4.0 sends claims only if this is set.
         #[serde(default)]
         reads_claims: bool,
         /// The masters' region, if they have one.
         #[serde(default)]
         region: Option<String>,
-        /// Whether the master reads [`ToMaster::Report`].
+        /// Always true. An instance of release 0.4.0 sends reports only if this is set.
         #[serde(default)]
         reads_reports: bool,
     },
@@ -195,6 +195,6 @@ pub enum ToInstance {
         /// The reason, for operators.
         why: String,
     },
-    /// The new directives for the leading instance. They are sent only if it can read them.
+    /// The new directives for the leading instance.
     Directives(Directives),
 }

@@ -101,9 +101,9 @@ impl TaskStatus {
     }
 }
 
-/// Reads the cause from the message of a status that lacks the field: one that a node of release
-/// 0.3.0 or older has sent or forwarded, or one from a framework's own executor. No other code may
-/// decide by the wording of a message.
+/// Reads the cause from the message of a status that lacks the field: one from a framework's own
+/// executor, or one that release 0.3.0 or older has stored, or sends from an executor that still
+/// runs. No other code may decide by the wording of a message.
 fn cause_in_message(status: &TaskStatus) -> EndCause {
     let message = status.message.as_str();
     if status.reason == Some(Reason::Reconciliation) && message.ends_with("unknown to the agent") {

@@ -93,8 +93,7 @@ pub struct AppMount {
 }
 
 impl VolumeDirectory {
-    /// The key of the app scheduler's entry. Release 0.3.0 refuses to export entries with unknown
-    /// prefixes, but skips this one as the step of a deployment that does not exist.
+    /// The key of the app scheduler's entry. It is stored, and is no step despite its prefix.
     pub const KEY: &str = "step:named-volumes";
 
     /// The row with this full name.
@@ -128,7 +127,8 @@ pub struct VolumeUsers {
     /// See [`NamedVolume::name`].
     pub name: String,
     /// False if there may be further tasks, because the agent is unreachable, has not registered
-    /// with this master yet, or runs release 0.3.0. An agent that is marked as gone has no tasks.
+    /// with this master yet, or has not listed all mounts. An agent that is marked as gone has no
+    /// tasks.
     pub is_complete: bool,
     /// How many tasks mount the volume and have not ended.
     pub count: u32,

@@ -194,7 +194,7 @@ pub struct TaskStatus {
     #[serde(with = "crate::wire::bytes")]
     pub verbatim: Arc<[u8]>,
     /// Why the task has ended; read it with [`TaskStatus::cause`]. `None` while the task lives, and
-    /// if the status comes from a framework's own executor, or through a node before version 8.
+    /// if the status comes from a framework's own executor, or from a release before 0.4.0.
     #[serde(default)]
     pub end_cause: Option<EndCause>,
 }

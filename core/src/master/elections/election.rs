@@ -61,7 +61,7 @@ pub(super) struct Election {
     /// The address of the scheduler's leading replica, as it was last announced to the standby
     /// replicas.
     announced: Option<String>,
-    /// Set while the seat is taken by an instance that reads directives.
+    /// Set while the seat is taken.
     pub(super) link: Option<Link>,
 }
 

@@ -67,12 +67,12 @@ impl Link {
 }
 
 impl Elections {
-    /// The report of a scheduler whose leading instance is connected, and follows directives.
+    /// The report of a scheduler whose leading instance is connected.
     pub(in crate::master) fn report_of(&self, name: &str) -> Option<&SchedulerReport> {
         Some(&self.by_name.get(name)?.link.as_ref()?.report)
     }
 
-    /// Sends evacuations to a scheduler's leading instance, unless it has them or cannot read them.
+    /// Sends evacuations to a scheduler's leading instance, unless it has them.
     pub(in crate::master) fn direct(
         &mut self,
         name: &str,

@@ -5,8 +5,7 @@
 //! over once the leader and a quorum have answered, if one of these holds:
 //!
 //! - The leader agrees, because fewer agents answer its pings.
-//! - More agents are stranded than the leader can have, by the registry. This needs no missed ping,
-//!   and works with a leader of a release that never agrees.
+//! - More agents are stranded than the leader can have, by the registry. This needs no missed ping.
 //!
 //! Either way more agents reach the new leader than the old one, so the leadership does not move
 //! back. Agents that reach no master are never counted. Safety does not depend on any of this: a
@@ -37,7 +36,7 @@ use serde::{Deserialize, Serialize};
 use stranded::Registrations;
 
 /// A request for a hand-over is sent as a pre-vote whose `attempt` number has this bit set, and
-/// contains the number of stranded agents in its low bits. Masters of earlier releases answer it
+/// contains the number of stranded agents in its low bits. A master that does not lead answers it
 /// like any other pre-vote.
 const REQUEST: u64 = 1 << 63;
 
@@ -239,8 +238,7 @@ impl MasterNode {
                     self.on_request(from, attempt, out);
                 }
             }
-            // Ignore replies to warnings. Only a leader that runs an earlier release sends such
-            // replies.
+            // Ignore replies to warnings. They come from a master that no longer leads.
             Message::PreVoteReply { attempt, .. } if attempt >= WARNING => {}
             Message::PreVoteReply {
                 attempt, granted, ..
@@ -274,8 +272,8 @@ impl MasterNode {
             return;
         }
         let handover = &mut self.handover;
-        // Back off before the next attempt. A leader of an earlier release may have refused these
-        // agents, in which case this master will refuse them too.
+        // Back off before the next attempt. The leader may have refused these agents, in which case
+        // this master will refuse them too.
         handover.retry_at = out.now.mono + doubled(RETRY.0, handover.attempts, RETRY.1);
         handover.attempts = handover.attempts.saturating_add(1);
         handover.expected = Some(stranded);

@@ -48,7 +48,7 @@ pub(super) struct Scheduler<'a> {
     pub framework_id: &'a FrameworkId,
     /// See [`has_apps`].
     pub has_apps: bool,
-    /// `None` unless its leading instance is connected, and follows directives.
+    /// `None` unless its leading instance is connected.
     pub report: Option<&'a SchedulerReport>,
 }
 

@@ -55,8 +55,8 @@ const REVIEW_EVERY: Duration = Duration::from_millis(250);
 /// number of tasks and agents.
 const REVIEW_DELAY: Duration = Duration::from_millis(10);
 
-/// A new leader does nothing more for a procedure whose deadline is longer ago than this. An
-/// earlier release may have led since, and operators no longer expect the procedure to act.
+/// A new leader does nothing more for a procedure whose deadline is longer ago than this.
+/// Operators no longer expect the procedure to act.
 const ABANDONED_AFTER: Duration = Duration::from_secs(5 * 60);
 
 /// A procedure that has not ended.

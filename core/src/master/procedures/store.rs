@@ -1,7 +1,4 @@
 //! Stores procedures as the entries of a replicated scheduler that has no instances.
-//!
-//! Release 0.3.0 stops at a new kind of registry operation, but keeps such a record untouched. It
-//! lists schedulers only by their frameworks, and this one has none.
 
 use super::context::Context;
 use super::record::{EntryContent, HostRecord, ProcedureEntry, between};

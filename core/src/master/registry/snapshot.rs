@@ -62,8 +62,7 @@ pub(crate) struct Record<'a> {
     cluster: u64,
     #[serde(default)]
     schedulers: Cow<'a, SchedulerRecords>,
-    /// `None` until the access state first changes, so that the previous release can read the
-    /// snapshot.
+    /// `None` until the access state first changes.
     #[serde(default)]
     access: Option<Access>,
 }

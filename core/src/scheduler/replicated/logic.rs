@@ -46,8 +46,7 @@ pub trait Replicated: Sized + 'static {
     /// Handles an event of the scheduler driver.
     fn on_event(&mut self, now: Now, event: &Event, step: &mut Step<Self::Output>);
 
-    /// Reports the masters' region, before each [`Event::Subscribed`]. `None` if they have none, or
-    /// run an earlier release.
+    /// Reports the masters' region, before each [`Event::Subscribed`]. `None` if they have none.
     fn on_region(&mut self, region: Option<&str>) {
         let _ = region;
     }

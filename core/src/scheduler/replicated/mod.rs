@@ -16,11 +16,6 @@
 //!   [`Failure::UnknownOutcome`].
 //! - The framework's id is stored with the term. After a teardown or a failover timeout, the next
 //!   term has a new id and the same entries.
-//!
-//! # Upgrades
-//! Masters with a [wire version](crate::wire::VERSION) below 5 cannot read these records of the
-//! registry. They do not skip them: they stop at the first such record or snapshot, and report that
-//! a newer release wrote it. Upgrade all masters before the first replicated scheduler is started.
 
 mod channel;
 mod config;

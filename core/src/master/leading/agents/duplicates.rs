@@ -114,8 +114,7 @@ fn is_same_address(one: &AgentInfo, other: &AgentInfo) -> bool {
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Duplicates {
-    /// The accepted host of each agent, including unreachable agents. Agents before wire version 7
-    /// have no entry.
+    /// The accepted host of each agent, including unreachable agents.
     accepted: BTreeMap<AgentId, Accepted>,
     claims: BTreeMap<AgentId, Vec<Claim>>,
     /// Agents that were accepted although their volumes could not be verified, each with the time
@@ -307,7 +306,7 @@ impl Leading {
             }
         }
         let Some(&WorkDirReport { used_at, .. }) = claimant.work_dir else {
-            // Agents before wire version 7 report nothing that could identify a copy.
+            // Without a report, nothing could identify a copy.
             return Verdict::Accept;
         };
         if has_moved && self.duplicates.is_original(id, claimant.info, used_at) {

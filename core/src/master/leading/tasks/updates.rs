@@ -63,8 +63,7 @@ impl Leading {
             return self.drop_update(agent, &update, out);
         }
         if let Some(task) = known {
-            // The agent sets this reason itself, unless the announcement was lost, or the agent is
-            // of an earlier release.
+            // The agent sets this reason itself, unless the announcement was lost.
             let message = self.claims.preemption_of(task);
             if let Some(status) = message.and_then(|it| update.status.as_preempted(it)) {
                 update.status = Arc::new(status);
