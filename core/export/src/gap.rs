@@ -9,7 +9,7 @@ use tepui_services::PathId;
 /// A piece of information that is missing from an export. A tool must not predict anything that
 /// depends on that information.
 ///
-/// Release 0.3.0 cannot read an export with a further variant. Append a field to the export
+/// The previous release cannot read an export with a further variant. Append a field to the export
 /// instead.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Gap {

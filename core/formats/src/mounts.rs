@@ -1,7 +1,6 @@
 //! The long form of a named volume's mount: an entry of `container.volumes`, in apps and jobs.
 //!
-//! It is an `external` volume of the provider `tepui`. Release 0.3.0 refuses that key, whereas it
-//! would ignore a new one, and run the work without its data.
+//! It is an `external` volume of the provider `tepui`.
 
 use alloc::format;
 use alloc::string::String;

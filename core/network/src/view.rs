@@ -29,7 +29,7 @@ pub struct AppEntry {
     pub allowed: BTreeSet<Zone>,
     /// Whether all zones may connect.
     pub is_open: bool,
-    /// How the app's names resolve. Release 0.3.0 neither sends nor reads this.
+    /// How the app's names resolve.
     #[serde(default)]
     pub names: AppNames,
 }
@@ -72,7 +72,7 @@ pub struct InstanceEntry {
     pub app: Arc<str>,
     /// Whether the instance gets new connections to the app's virtual address.
     pub is_ready: bool,
-    /// The instance's number, if it has an identity. Release 0.3.0 neither sends nor reads this.
+    /// The instance's number, if it has an identity.
     #[serde(default)]
     pub number: Option<u32>,
     /// The segments with which the instance was launched.

@@ -1,8 +1,8 @@
 //! The keys under which the app scheduler stores its entries. Each key consists of a prefix and an
 //! id.
 //!
-//! The definitions and records of named volumes have a further prefix, which hides them from
-//! release 0.3.0. It would otherwise take them for apps, and delete their data with their group.
+//! The definitions and records of named volumes have a further prefix. Some prefixes begin with
+//! `step:` although their entries are no steps. They are stored, so they cannot change.
 
 use crate::definition::PathId;
 use alloc::format;
@@ -62,11 +62,9 @@ pub const GROUP: &str = "group:";
 /// The key prefix of the entry that stores one instance's persistent volumes while they are not
 /// attached to an app.
 pub const KEPT: &str = "kept:";
-/// The key prefix for the record of a procedure. Release 0.3.0 refuses to export entries with an
-/// unknown prefix. It takes these for steps of deployments that do not exist, and skips them.
+/// The key prefix for the record of a procedure.
 pub const PROCEDURE: &str = "step:operation:";
-/// The key prefix for the group that has stopped publishing a domain or TCP port. Release 0.3.0
-/// skips it, like [`PROCEDURE`].
+/// The key prefix for the group that has stopped publishing a domain or TCP port.
 pub const RELEASED_DOMAIN: &str = "step:domain:";
 /// The key of the entry that lists the volumes to restore after the loss of all hosts.
 pub const RECOVERY: &str = "recovery";
@@ -101,7 +99,6 @@ pub const TASK: &str = "task:";
 /// because a rolling update is replacing that task.
 pub const VACANCY: &str = "vacancy:";
 
-/// Release 0.3.0 takes keys with this prefix for steps of deployments that do not exist.
 const NAMED_VOLUME: &str = "step:volume:";
 
 /// Builds the storage key of an entry by appending `id` to `prefix`.

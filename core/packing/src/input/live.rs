@@ -18,7 +18,7 @@ pub type Ask<'a> = &'a dyn Fn(&str, &str) -> Result<Vec<u8>, String>;
 const PAGES: [&str; 3] = ["/state", "/slaves", "/roles"];
 
 /// Reads the state of a cluster from one of its masters. If the cluster runs apps, their placement
-/// rules are read from the master's export. Masters of Tepui 0.2.0 and of Mesos provide no export.
+/// rules are read from the master's export. Masters of Mesos provide no export.
 ///
 /// # Errors
 /// If no master answers, or a response is invalid.

@@ -1,7 +1,7 @@
 //! Delays a submission whose named volumes the master has refused to mount.
 //!
-//! Such a launch uses no retry, and its cause can last, as when the volume's agent runs an earlier
-//! release. The member would otherwise be launched at each offer. Nothing here is stored.
+//! Such a launch uses no retry, and its cause can last. The member would otherwise be launched at
+//! each offer. Nothing here is stored.
 
 use super::Queue;
 use crate::SubmissionId;

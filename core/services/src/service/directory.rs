@@ -408,7 +408,7 @@ impl NamedVolumes {
                 return Err(MountWait::Split(first_name, name));
             }
         }
-        // A master of release 0.3.0 would pass the task on to an agent that ignores its mounts.
+        // The master drops a task whose volumes are not in the directory that it enforces.
         if app.has_mounts() && self.report.is_none() {
             return Err(MountWait::Unenforced);
         }

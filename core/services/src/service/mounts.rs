@@ -216,9 +216,9 @@ impl Service {
                 host(one),
                 host(other)
             ),
-            MountWait::Unenforced => "It waits for the leading master to confirm the named \
-                                      volumes. All masters must run release 0.4.0 or later."
-                .into(),
+            MountWait::Unenforced => {
+                "It waits for the leading master to confirm the named volumes.".into()
+            }
             MountWait::Writer(name, task_id, task) if task.app == self.id => format!(
                 "It waits until its task {task_id} has stopped, which writes to the volume {name}."
             ),
@@ -232,7 +232,7 @@ impl Service {
             }
             MountWait::Unlisted(name) => format!(
                 "It waits until {} has reported which tasks use the volume {name}. That agent must \
-                 be connected, and run release 0.4.0 or later.",
+                 be connected.",
                 host(name)
             ),
             MountWait::Reconciliation => {

@@ -27,7 +27,7 @@ impl Volumes {
         self.request_spare(id, version, agent_id.clone(), time.max(DAY), turn)
     }
 
-    /// Cancels the expiry of a spare, also under release 0.3.0.
+    /// Cancels the expiry of a spare.
     pub fn protect_spare(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) {
         if self.agent_id_of_spare(key).is_some() {
             self.set_retention(key, Retention::Indefinite, turn);

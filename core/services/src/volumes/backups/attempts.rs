@@ -30,7 +30,7 @@ const HOSTS_TRIED_MAX: u32 = 3;
 /// How long agents have to send an offer and a listing before a backup is said to have no host.
 const HOST_WAIT: Duration = Duration::from_secs(10);
 
-const NO_HOST: &str = "no other host can store it. A backup needs an upgraded agent on another \
+const NO_HOST: &str = "no other host can store it. A backup needs an agent on another \
                        host, with free disk space, and with a host name that the scheduler can \
                        resolve";
 const OVER_SHARE: &str = "its group's backups use their share of each host's disk. Lower `keep`, \

@@ -1,7 +1,7 @@
 //! What this leader has learned from the agents' listings, and where the next backup goes.
 //!
 //! The master does not report lost agents on which the scheduler has no task. So only an agent that
-//! has returned a listing counts as present. That also leaves out agents of earlier releases.
+//! has returned a listing counts as present.
 
 use super::{Apps, BACKUPS_MAX, BackupRecord, Backups, Condition, Turn, Volumes};
 use crate::api::{Availability, Backup, BackupJob, BackupListing, BackupOrigin, StoredBackup};
