@@ -431,3 +431,32 @@ fn an_app_can_have_the_conventions_of_mesos() {
     let again = site.deploy(&app);
     assert!(again.contains("unchanged"), "{again}");
 }
+
+#[test]
+fn a_definition_in_marathons_form_gets_what_marathon_gives_it() {
+    let name = "a_definition_in_marathons_form_gets_what_marathon_gives_it";
+    with_server(name, |site, image, _| {
+        let line = "echo $HOST $(pwd) > /out/log; sleep 600";
+        let long = |id: &str, out: &std::path::Path| {
+            json!({ "id": id, "cmd": line, "cpus": 0.1, "mem": 32, "container": {
+                "type": "MESOS", "docker": { "image": image },
+                "volumes": [{ "hostPath": out, "containerPath": "/out", "mode": "RW" }],
+            } })
+        };
+        let out = site.output("long");
+        site.deploy(&long("/long", &out));
+        let shown = site.service.api.get("/v2/apps/long").json();
+        let host = shown["app"]["tasks"][0]["host"].as_str().unwrap();
+        assert_eq!(logged(&out), format!("{host} /mnt/mesos/sandbox\n"));
+        let short =
+            |id: &str, out: &std::path::Path| small(id, image, out, &json!({ "cmd": line }));
+        let again = site.deploy(&short("/long", &out));
+        assert!(again.contains("unchanged"), "{again}");
+
+        let out = site.output("short");
+        site.deploy(&short("/short", &out));
+        assert_eq!(logged(&out), "0.0.0.0 /\n");
+        let again = site.deploy(&long("/short", &out));
+        assert!(again.contains("unchanged"), "{again}");
+    });
+}

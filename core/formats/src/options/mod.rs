@@ -5,7 +5,7 @@ mod read;
 mod words;
 mod write;
 
-pub(crate) use read::{apply, conventions};
+pub(crate) use read::{INHERIT, apply, conventions};
 pub(crate) use write::keys;
 
 /// The label that contains an app's options as JSON, for clients that fail on unknown keys.

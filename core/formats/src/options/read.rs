@@ -8,6 +8,7 @@ use alloc::string::{String, ToString};
 use alloc::vec;
 use alloc::vec::Vec;
 use serde_json::Value;
+use tepui_services::App;
 use tepui_workload::{
     ConfigFile, ContainerOptions, Conventions, ExtraHost, FileAccess, Sealed, Tmpfs, Ulimit,
 };
@@ -59,9 +60,22 @@ pub(crate) fn apply(json: &Field<'_>, options: &mut ContainerOptions) {
     }
 }
 
-/// Reads the key `conventions` of an app, a pod or a job.
-pub(crate) fn conventions(json: &Field<'_>) -> Option<Conventions> {
-    json.at("conventions").choice(&Conventions::NAMES)
+/// The value of `conventions` that keeps the current choice, and is Docker's for a new app. It
+/// tells the long form of the short `image` from a definition that was written for Marathon.
+pub(crate) const INHERIT: &str = "inherit";
+
+/// Reads the key `conventions` of an app or a pod, after all other keys. `had_image` says whether
+/// a partial update has begun with an image.
+pub(crate) fn conventions(json: &Field<'_>, app: &mut App, had_image: bool) {
+    let [(mesos, _), (docker, _)] = Conventions::NAMES;
+    let given = json.at("conventions").choice(&[
+        (mesos, Some(Conventions::Mesos)),
+        (docker, Some(Conventions::Docker)),
+        (INHERIT, None),
+    ]);
+    let is_of_marathon = !had_image && app.is_plain_image_of_mesos();
+    let usual = is_of_marathon.then_some(Conventions::MesosIfNew);
+    app.conventions = given.unwrap_or(usual).or(app.conventions);
 }
 
 fn sealed(field: &Field<'_>) -> Option<Sealed> {

@@ -44,6 +44,10 @@ impl Expanded {
         let is_short = self.image("/container/docker");
         let has_image = !is_blank(&self.definition["container"]["docker"]["image"]);
         self.port(is_short, current);
+        let has_internal_port = self.definition["container"]["portMappings"][0]["internal"] == true;
+        if is_short && !has_internal_port && is_blank(&self.definition["conventions"]) {
+            self.put("image", "/conventions", crate::options::INHERIT.into());
+        }
         self.health(current);
         self.volumes(has_image);
         // A key that was ignored must not have removed the part that it would replace.

@@ -92,6 +92,30 @@ fn a_partial_update_changes_only_the_options_that_it_names() {
 }
 
 #[test]
+fn only_a_plain_image_in_marathons_form_asks_for_the_conventions_of_mesos() {
+    let long = |kind: &str| json!({ "container": { "type": kind, "docker": { "image": "i" } } });
+    let mut with_option = long("MESOS");
+    with_option["readOnly"] = json!(true);
+    let mut nested = long("MESOS");
+    nested["container"]["volumes"] = json!([
+        { "containerPath": "/data/db", "hostPath": "/a", "mode": "RW" },
+        { "containerPath": "/data", "hostPath": "/b", "mode": "RW" },
+    ]);
+    for (definition, expected) in [
+        (long("MESOS"), Some(Conventions::MesosIfNew)),
+        (long("DOCKER"), None),
+        (with_option, None),
+        (nested, None),
+        (json!({ "image": "i" }), None),
+        (json!({ "image": "i", "port": 80 }), None),
+    ] {
+        let app = read(&definition).unwrap();
+        assert_eq!(app.conventions, expected, "{definition}");
+        assert_eq!(read(&write_app(&app)).unwrap().conventions, expected);
+    }
+}
+
+#[test]
 fn conventions_are_read_back_as_they_are_written() {
     let app = read(&json!({ "image": "i", "conventions": "mesos" })).unwrap();
     assert_eq!(app.conventions, Some(Conventions::Mesos));

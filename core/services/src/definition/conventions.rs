@@ -1,15 +1,15 @@
-//! What an app with Mesos' conventions passes on to its next version.
+//! Which apps get Mesos' conventions, and what such an app passes on to its next version.
 //!
 //! Mesos mounts an image's volumes in the order of their list, so `/data` hides a `/data/db` that
 //! comes before it. The files below `/data/db` are then in the outer volume. If the inner mount
 //! ever became visible, a database would start empty.
 
-use super::App;
+use super::{App, PodContainer};
 use crate::api::Problem;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use tepui_workload::{Conventions, Network, Volume};
+use tepui_workload::{ContainerKind, ContainerOptions, Conventions, Network, Volume};
 
 /// Whether a mount at `outer` covers the path `inner`.
 fn covers(outer: &str, inner: &str) -> bool {
@@ -18,7 +18,39 @@ fn covers(outer: &str, inner: &str) -> bool {
     outer.starts_with('/') && rest.is_some_and(is_below)
 }
 
+/// Whether a member of a pod has only what Marathon has, and no mount that Mesos would hide.
+fn is_plain(member: &PodContainer) -> bool {
+    let mut mounts = member.mounts.iter().enumerate();
+    let is_hidden = mounts.any(|(index, inner)| {
+        let mut later = member.mounts[index + 1..].iter();
+        later.any(|outer| covers(&outer.path, &inner.path))
+    });
+    member.options == ContainerOptions::default() && !is_hidden
+}
+
 impl App {
+    /// Whether Marathon could run this app, and would start an image with Mesos' own runtime for
+    /// it. Tepui's additions to containers build on Docker's conventions.
+    #[must_use]
+    pub fn is_plain_image_of_mesos(&self) -> bool {
+        let has_image = match &self.pod {
+            Some(pod) => {
+                let members = &pod.containers;
+                members.iter().any(|member| member.image.is_some()) && members.iter().all(is_plain)
+            }
+            None => self.container.as_ref().is_some_and(|own| {
+                own.kind == ContainerKind::Mesos
+                    && own.image.is_some()
+                    && own.options == ContainerOptions::default()
+            }),
+        };
+        has_image
+            && !self.has_mounts()
+            && !self.has_internal_port()
+            && !self.network.is_cluster()
+            && !self.has_covered_mount()
+    }
+
     /// The conventions with which the app's tasks start.
     #[must_use]
     pub fn conventions(&self) -> Conventions {
@@ -28,6 +60,9 @@ impl App {
     /// Takes over the conventions of `before`, which this app replaces, unless it chooses its own.
     /// Returns the paths of the mounts that it drops, because `before` has their data elsewhere.
     pub fn inherit_conventions(&mut self, before: Option<&App>) -> Vec<String> {
+        if before.is_some() {
+            (self.conventions).take_if(|own| *own == Conventions::MesosIfNew);
+        }
         let earlier = before.and_then(|before| before.conventions);
         self.conventions = Conventions::inherited(self.conventions, earlier);
         if earlier.is_none() || self.conventions.is_none() {

@@ -12,9 +12,12 @@ pub enum Conventions {
     #[default]
     #[serde(rename = "V0_3")]
     Mesos,
-    /// As in Docker. This applies to every app and job that does not choose.
+    /// As in Docker.
     #[serde(rename = "V0_4")]
     Docker,
+    /// What a definition in Marathon's form asks for: [`Self::Mesos`] for a new app, and no change
+    /// for an existing one. It is never stored.
+    MesosIfNew,
 }
 
 impl Conventions {
@@ -27,7 +30,10 @@ impl Conventions {
     /// The word in a definition.
     #[must_use]
     pub const fn name(self) -> &'static str {
-        Conventions::NAMES[self as usize].0
+        match self {
+            Conventions::Mesos | Conventions::MesosIfNew => "mesos",
+            Conventions::Docker => "docker",
+        }
     }
 
     /// What to store for a definition that has the choice `given`, and replaces one with `before`.
@@ -35,7 +41,7 @@ impl Conventions {
     #[must_use]
     pub fn inherited(given: Option<Self>, before: Option<Self>) -> Option<Self> {
         match given.or(before) {
-            Some(Conventions::Mesos) => Some(Conventions::Mesos),
+            Some(Conventions::Mesos | Conventions::MesosIfNew) => Some(Conventions::Mesos),
             Some(Conventions::Docker) | None => None,
         }
     }

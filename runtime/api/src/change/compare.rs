@@ -33,6 +33,7 @@ pub(super) fn read_app(json: &Value) -> Option<App> {
 pub(super) fn stored_app(response: &Value) -> Option<App> {
     let mut app = read_app(response).or_else(|| read_leniently(response))?;
     app.instances = defined_instances(response).unwrap_or(app.instances);
+    (app.conventions).take_if(|own| *own == Conventions::MesosIfNew);
     Some(app)
 }
 

@@ -38,6 +38,7 @@ pub fn apply(json: &Field<'_>, app: &mut App, context: ReadContext<'_>) {
 fn apply_long_form(json: &Field<'_>, app: &mut App, context: ReadContext<'_>) {
     let was_resident = app.is_resident();
     let had_mounts = app.has_mounts();
+    let had_image = app.image().is_some();
     let options = app.container.as_ref().map(|own| own.options.clone());
     let had_identity = app.naming.has_identity;
     command(json, app);
@@ -76,7 +77,6 @@ fn apply_long_form(json: &Field<'_>, app: &mut App, context: ReadContext<'_>) {
     super::backup::apply(json, app);
     super::naming::apply(json, app);
     super::lifecycle::apply(json, app);
-    app.conventions = crate::options::conventions(json).or(app.conventions);
     network::complete_cluster_ports(json, app);
     if (app.is_resident() && !was_resident) || (app.naming.has_identity && !had_identity) {
         app.upgrade = default_upgrade(app);
@@ -96,6 +96,7 @@ fn apply_long_form(json: &Field<'_>, app: &mut App, context: ReadContext<'_>) {
         app.limits = limits(&json.at("resourceLimits").if_set());
     }
     ignored::drop_from(json, app);
+    crate::options::conventions(json, app, had_image);
 }
 
 /// Replaces `list` if the field is given.

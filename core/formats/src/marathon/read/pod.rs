@@ -29,7 +29,6 @@ pub fn read(json: &Field<'_>, id: PathId) -> App {
     routing::apply(json, &mut app);
     super::naming::apply(json, &mut app);
     super::lifecycle::apply(json, &mut app);
-    app.conventions = crate::options::conventions(json);
     app::secrets(&json.at("secrets"), &mut app);
     app.network = network::new_network(&json.at("networks")).unwrap_or_default();
     network::drop_cluster_labels(json, &mut app);
@@ -62,6 +61,7 @@ pub fn read(json: &Field<'_>, id: PathId) -> App {
         app.instances = scaling.at("instances").count().unwrap_or(app.instances);
     }
     scheduling(&json.at("scheduling"), &mut app);
+    crate::options::conventions(json, &mut app, false);
     app
 }
 

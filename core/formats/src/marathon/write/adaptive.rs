@@ -43,7 +43,12 @@ pub fn labels_and_settings(json: &mut Object<'_>, app: &App, instances: u32, wit
     }
     // This needs no label, because it survives the updates of clients that drop it.
     if with_tepui || app.pod.is_some() {
-        json.put_some("conventions", app.conventions.map(Conventions::name));
+        let name = match app.conventions {
+            Some(Conventions::MesosIfNew) => None,
+            Some(chosen) => Some(chosen.name()),
+            None => app.is_plain_image_of_mesos().then_some(options::INHERIT),
+        };
+        json.put_some("conventions", name);
     }
     let has_settings = guards.is_some()
         || app.autoscale.is_some()

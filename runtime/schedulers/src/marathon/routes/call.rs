@@ -238,7 +238,11 @@ impl Call {
                 let app = &version.as_ref()?.app;
                 Some((app.conventions, app.has_covered_mount()))
             });
-            if after.is_some_and(|after| after != before.unwrap_or_default()) {
+            let is_risky = match before {
+                Some(before) => after.is_some_and(|after| after != before),
+                None => after.is_some_and(|(_, has_covered_mount)| has_covered_mount),
+            };
+            if is_risky {
                 let text = format!(
                     "{} cannot change its conventions, or list a volume before one around it, \
                      while a node of release 0.4.0 may mount them differently. Upgrade all nodes \
