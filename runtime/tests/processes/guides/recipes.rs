@@ -140,3 +140,20 @@ fn ansible_keeps_the_settings_of_init_and_adds_none_to_an_older_host() {
     assert_eq!(settings(&path("new")), expected);
     assert_eq!(settings(&path("old")), ["service.mesos_role=services"]);
 }
+
+#[test]
+fn the_cloud_templates_remove_no_idle_agent_and_keep_its_disk() {
+    for (file, setting) in [
+        ("aws/main.tf", "disable_scale_in = true"),
+        ("aws/main.tf", "delete_on_termination = false"),
+        ("cloudformation/tepui.yaml", "DisableScaleIn: true"),
+        ("cloudformation/tepui.yaml", "DeleteOnTermination: false"),
+        ("google/main.tf", "mode = \"ONLY_SCALE_OUT\""),
+        ("google/main.tf", "auto_delete = false"),
+        ("google/main.tf", "on_failure = \"DO_NOTHING\""),
+    ] {
+        // `tofu fmt` aligns the values with spaces.
+        let words = Vec::from_iter(read(&format!("cloud/{file}")).split_whitespace()).join(" ");
+        assert!(words.contains(setting), "{file} lacks {setting}");
+    }
+}
