@@ -5,6 +5,9 @@ use crate::support::cluster::Cluster;
 use crate::support::{tepui, until};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
+use tepui_testkit::client::Api;
+use tepui_testkit::identity::Identity;
+use tepui_testkit::node::Node;
 
 /// Runs a `tepui` command against the cluster. Returns its exit code, standard output, and standard
 /// error.
@@ -193,4 +196,49 @@ fn a_read_waits_for_the_next_instance_of_a_scheduler() {
     // after that timeout.
     let has_waited = began.elapsed() >= Duration::from_secs(2);
     assert!(answer.status == 200 || has_waited, "{}", answer.text());
+}
+
+/// Enters a line into the editor's field for volumes. Returns the editor's state.
+fn enter_volume(master: &Api, path: &str, definition: &str, line: &str) -> Value {
+    let encoded = String::from_iter(definition.bytes().map(|byte| format!("%{byte:02x}")));
+    let form = ("Content-Type", "application/x-www-form-urlencoded");
+    let body = format!("definition={encoded}&volumes={line}");
+    let answer = Identity::default().send(&master.0, "POST", path, &[form], body.as_bytes());
+    answer.expect(200).json()
+}
+
+/// Returns a cluster with the app `/web`, and its scheduler.
+fn with_stopped_app() -> (Cluster, Node) {
+    let site = Cluster::start(1, 0);
+    let service = site.service(&["--mesos_role=services"]);
+    (site.masters[0].api).until("/tepui/v1/apps", "the scheduler is found", |_| true);
+    let app = json!({ "id": "/web", "cmd": "x", "instances": 0 });
+    says(&site, &["run", &file(&site, &app)]);
+    (site, service)
+}
+
+#[test]
+fn a_volume_from_the_editor_is_deployed_as_a_persistent_one() {
+    let (site, service) = with_stopped_app();
+    let new = r#"{ "id": "/db", "image": "db:1", "instances": 0 }"#;
+    let path = "/tepui/v1/define/app";
+    let editor = enter_volume(&site.masters[0].api, path, new, "1GiB:/data");
+    let definition = editor["text"].as_str().unwrap().parse().unwrap();
+    says(&site, &["run", &file(&site, &definition)]);
+    let stored = service.api.get("/v2/apps/db").json();
+    let volume = &stored["app"]["container"]["volumes"][0];
+    assert_eq!(volume["persistent"]["size"], 1024, "{volume}");
+}
+
+#[test]
+fn the_editor_can_add_a_volume_to_a_deployed_app() {
+    let (site, _service) = with_stopped_app();
+    let master = &site.masters[0].api;
+    let path = "/tepui/v1/define/app?app=/web";
+    let opened = master.get(path).json();
+    let definition = opened["text"].as_str().unwrap();
+    let editor = enter_volume(master, path, definition, "100MiB:data");
+    assert_eq!(editor["problem"], "");
+    let effects = editor["effects"].to_string();
+    assert!(effects.contains("volume of /web at data"), "{effects}");
 }
