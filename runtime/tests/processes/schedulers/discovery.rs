@@ -2,7 +2,8 @@
 //! die.
 
 use crate::support::cluster::{Cluster, leader_of};
-use crate::support::needs::available;
+use crate::support::needs::{apart, available};
+use crate::support::secure::SecureCluster;
 use crate::support::{Running, free_ports, kill_processes_with, processes_with, tepui, until};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
@@ -291,4 +292,57 @@ fn a_standalone_load_balancer_exposes_only_the_group_that_it_is_given() {
         let exposed = [":10001", ":10002"].map(|port| text.contains(port));
         assert_eq!(exposed, expected, "{text}");
     }
+}
+
+#[test]
+fn the_name_server_forwards_no_query_of_a_public_address() {
+    let name = "the_name_server_forwards_no_query_of_a_public_address";
+    let setup = "ip address add 10.0.0.1 dev lo; ip address add 192.0.2.1 dev lo";
+    if !available(&["dig"]) || !apart(module_path!(), name, setup) {
+        return;
+    }
+    let site = Cluster::with_masters(1, &[]);
+    let start = |flags: [&str; 2], log: &str| {
+        let mut command = tepui();
+        command.args(["dns", "--ip=127.0.0.1", &site.master_flag()]);
+        Running::start(command.args(flags), &site.path(log))
+    };
+    let _resolver = start(["--port=54", "--domain=example"], "resolver.log");
+    let _server = start(["--port=53", "--resolvers=127.0.0.1:54"], "server.log");
+    let ask = |client: &str| {
+        let mut dig = Command::new("dig");
+        dig.args(["-b", client, "@127.0.0.1", "leader.example"]);
+        String::from_utf8(dig.output().unwrap().stdout).unwrap()
+    };
+    until("a private client gets an answer", || {
+        ask("10.0.0.1").contains("status: NOERROR").then_some(())
+    });
+    let answer = ask("192.0.2.1");
+    assert!(answer.contains("status: REFUSED"), "{answer}");
+}
+
+#[test]
+fn a_scheduler_that_was_started_with_flags_takes_no_viewer_for_a_load_balancer() {
+    let cluster = SecureCluster::start(&[]);
+    let port = free_ports(1)[0];
+    let mut command = tepui();
+    command.args(["service", "--framework_name=other"]);
+    command.arg(format!("--master={}", cluster.master()));
+    command.arg(format!("--http_port={port}"));
+    command.arg("--security_dir");
+    command.arg(cluster.hosts[0].path("security"));
+    let _scheduler = Running::start(&mut command, &cluster.path("other.log"));
+    let address = format!("127.0.0.1:{port}");
+    let [balancer, viewer] = ["balance", "view"].map(|verb| {
+        let rights = json!({ "may": [verb], "roles": ["%"], "apps": ["%"], "jobs": ["%"] });
+        cluster.bearer(&cluster.principal(verb, &rights))
+    });
+    for client in [&balancer, &viewer] {
+        until("the scheduler accepts the token", || {
+            (client.get(&address, "/v2/apps").status == 200).then_some(())
+        });
+    }
+    let report = json!({ "name": "edge" });
+    (balancer.post(&address, "/v2/balancers", &report)).expect(204);
+    viewer.post(&address, "/v2/balancers", &report).expect(403);
 }

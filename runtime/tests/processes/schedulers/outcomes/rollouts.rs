@@ -61,7 +61,7 @@ fn scaling_keeps_a_pause_and_adds_the_version_that_served() {
 
 #[test]
 fn an_app_returns_to_the_secret_that_worked() {
-    let site = Cluster::pair(&["--secret_history=2"], &[]);
+    let site = Cluster::pair(&[], &[]);
     let service = site.service(&["--task_min_uptime=1000", "--task_drain_time=0"]);
     find_scheduler(&site);
     let set = |value: &str| {
