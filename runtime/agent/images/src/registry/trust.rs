@@ -6,7 +6,8 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use tepui_http::{
-    BlockedAddresses, Http, Proxies, Timeouts, TlsConnector, TlsError, Url, connector, unverified,
+    BlockedAddresses, Http, Proxies, Timeouts, TlsConnector, TlsError, Url, connector,
+    parse_subnet, unverified,
 };
 
 const ADVICE: &str = "trust it with --registry_certificates, or see --insecure_registries";
@@ -91,22 +92,15 @@ fn covers(entry: &str, url: &Url) -> bool {
     // Docker ignores a scheme here, so copied settings may have one.
     let entry = entry.split_once("://").map_or(entry, |(_, rest)| rest);
     let entry = entry.trim_end_matches('/');
-    if let Some((first, bits)) = entry.split_once('/') {
-        return is_in_range(&url.host, first, bits).unwrap_or(false);
+    if entry.contains('/') {
+        return match (parse_subnet(entry), url.host.parse::<IpAddr>()) {
+            (Some(subnet), Ok(address)) => subnet.contains(&address),
+            _ => false,
+        };
     }
     let with_port = format!("{}:{}", url.host, url.port);
     let names = [&url.host, &url.authority(), &with_port];
     names.iter().any(|name| entry.eq_ignore_ascii_case(name))
-}
-
-fn is_in_range(host: &str, first: &str, bits: &str) -> Option<bool> {
-    let (difference, width) = match (host.parse().ok()?, first.parse().ok()?) {
-        (IpAddr::V4(a), IpAddr::V4(b)) => (u128::from(a.to_bits() ^ b.to_bits()), 32_u32),
-        (IpAddr::V6(a), IpAddr::V6(b)) => (a.to_bits() ^ b.to_bits(), 128),
-        _ => return None,
-    };
-    let free = width.checked_sub(bits.parse().ok()?)?;
-    Some(difference.checked_shr(free).unwrap_or(0) == 0)
 }
 
 #[cfg(test)]

@@ -55,7 +55,7 @@ pub(super) fn digest(build: &Build) -> Option<String> {
         }
     }
     let sum = sum.finish();
-    Some(Vec::from_iter(sum.as_ref()[..16].iter().map(|byte| format!("{byte:02x}"))).concat())
+    Some(tepui_security::bytes::hex(&sum.as_ref()[..16]))
 }
 
 fn small_file(path: &Path) -> Option<Vec<u8>> {
