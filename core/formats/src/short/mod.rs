@@ -227,6 +227,10 @@ impl Expanded {
     /// `image` took effect.
     fn image(&mut self, parent: &str) -> bool {
         let long = format!("{parent}/image");
+        // This is what remains of an unset variable in a template.
+        if self.definition["image"] == "" {
+            self.ignore("image", "it is empty. Name an image, or remove the key");
+        }
         let image = self.take_text("image", "nginx:1.27");
         let has_spaces = image
             .as_ref()

@@ -22,7 +22,10 @@ impl Change {
             Change::PutJob { definition } => find(Kind::Job, short::Kind::Job, definition),
             // The queue has further keys, and refuses unknown ones itself.
             Change::Submit { definition } => {
-                without_effect(&short::expand(short::Kind::Job, definition))
+                let expanded = short::expand(short::Kind::Job, definition);
+                let mut problems = without_effect(&expanded);
+                problems.extend(dropped_needs(&expanded));
+                problems
             }
             _ => Vec::new(),
         }
@@ -113,6 +116,33 @@ mod tests {
         assert!(messages(job)[0].starts_with("j would run without its secrets: "));
         let job = json!({ "name": "j", "command": "x", "gpus": 0.5 });
         assert!(messages(job)[0].starts_with("j would run without GPUs: "));
+    }
+
+    #[test]
+    fn a_command_does_not_run_on_the_host_because_its_image_is_missing() {
+        for container in [json!({ "type": "DOCKER" }), json!({ "image": "" })] {
+            let definition = json!({ "name": "j", "command": "x", "container": container });
+            let expected = "j would run without its container: ";
+            assert!(messages(definition.clone())[0].starts_with(expected));
+            let submitted = Change::Submit { definition }.ignored_keys();
+            assert!(submitted[0].message.starts_with(expected));
+        }
+        for key in ["id", "name"] {
+            let refusals = messages(json!({ key: "a", "cmd": "x", "image": "" }));
+            assert!(refusals[0].starts_with("image would have no effect: it is empty"));
+        }
+        let container = json!({ "type": "MESOS", "image": "" });
+        let job = json!({ "name": "j", "command": "x", "container": container });
+        assert_eq!(messages(job), [""; 0]);
+    }
+
+    #[test]
+    fn a_job_that_would_lack_its_schedule_or_a_volume_is_refused() {
+        let job = json!({ "name": "j", "command": "x", "parents": ["a"], "schedule": "R//PT1H" });
+        assert!(messages(job)[0].starts_with("j would run without its schedule: "));
+        let container = json!({ "image": "i", "volumes": [{ "containerPath": "/data" }] });
+        let job = json!({ "name": "j", "command": "x", "container": container });
+        assert!(messages(job)[0].starts_with("j would run without a volume: "));
     }
 
     #[test]

@@ -327,7 +327,7 @@ async fn a_setting_without_its_effect_gets_a_hint() {
     let pid = json!({ "key": "pid", "value": "host" });
     let volume = json!({ "containerPath": "/d" });
     for (key, value, expected) in [
-        ("parents", json!(["b"]), "schedule is ignored"),
+        ("parents", json!(["b"]), "without its schedule"),
         (
             "fetch",
             json!([{ "uri": "/a", "output_file": "/b" }]),

@@ -173,3 +173,19 @@ fn waiting_work_says_when_it_starts_and_a_wait_outlasts_the_leaders() {
     let cancelled = ends(command(&cluster, "queue wait 1", ""), 1);
     assert!(cancelled.contains("was cancelled"), "{cancelled}");
 }
+
+#[test]
+fn an_empty_image_starts_no_command_on_the_host() {
+    let cluster = Cluster::start(1, 1);
+    let _cron = cluster.cron(&[]);
+    until_queue(&cluster);
+    for line in ["run --image=", "queue submit --image="] {
+        let refusal = ends(command(&cluster, line, "true"), 2);
+        assert!(refusal.contains("--image"), "{refusal}");
+    }
+    let file = cluster.path("job.json");
+    let job = json!({ "name": "j", "command": "true", "container": { "image": "" } });
+    fs::write(&file, job.to_string()).unwrap();
+    let refusal = ends(command(&cluster, &format!("run {}", file.display()), ""), 1);
+    assert!(refusal.contains("without its container"), "{refusal}");
+}

@@ -112,7 +112,10 @@ workload:
     let found = results(text);
     assert!(found.contains("/a: residency is ignored"), "{found}");
     assert!(found.contains("the spelling of instance:"), "{found}");
-    assert!(found.contains("j: container is ignored"), "{found}");
+    assert!(
+        found.contains("j: it runs without its container"),
+        "{found}"
+    );
 }
 
 #[test]

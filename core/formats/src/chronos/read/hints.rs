@@ -20,11 +20,6 @@ pub fn add_hints(posted: &Value, job: &Job, hints: &mut Hints) {
         hints.add(&format!("{name}: {warning}."));
     }
     let posted = &long.definition;
-    if matches!(job.trigger, Trigger::Parents(_)) && is_given(&posted["schedule"]) {
-        hints.add(&format!(
-            "{name}: schedule is ignored, because the job has parents."
-        ));
-    }
     let leaves = |to: &String| to.starts_with('/') || to.split('/').any(|part| part == "..");
     if job
         .fetch
@@ -43,15 +38,8 @@ pub fn add_hints(posted: &Value, job: &Job, hints: &mut Hints) {
     }
     let given = &posted["container"];
     let Some(container) = &job.container else {
-        if is_given(given) {
-            say("container is ignored, because it has no image");
-        }
         return;
     };
-    let volumes_given = given["volumes"].as_array().map_or(0, Vec::len);
-    if volumes_given > container.volumes.len() + container.mounts.len() + job.secrets.files.len() {
-        say("a volume without hostPath is ignored: the files there end with the container");
-    }
     if matches!(job.network, Network::Bridge | Network::None)
         && (is_given(&given["networkName"]) || is_given(&given["networkInfos"]))
     {
@@ -75,6 +63,21 @@ pub fn dropped_needs(long: &Value, job: &Job) -> Vec<(&'static str, String)> {
     }
     if let Err(why) = Fields::of(long, "it").and_then(|long| gpus(long, job)) {
         dropped.push(("GPUs", why));
+    }
+    if matches!(job.trigger, Trigger::Parents(_)) && is_given(&long["schedule"]) {
+        let why = "it has parents too, and only they start it";
+        dropped.push(("its schedule", why.into()));
+    }
+    let given = &long["container"];
+    if let Some(container) = &job.container {
+        let kept = container.volumes.len() + container.mounts.len() + job.secrets.files.len();
+        if given["volumes"].as_array().map_or(0, Vec::len) > kept {
+            let why = "it has no hostPath, so its files end with the container";
+            dropped.push(("a volume", why.into()));
+        }
+    } else if is_given(given) {
+        let why = "container has no image, so the command starts directly on the host";
+        dropped.push(("its container", why.into()));
     }
     dropped
 }

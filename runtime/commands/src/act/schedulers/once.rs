@@ -14,6 +14,7 @@ use crate::session::{API, Session};
 use crate::things::schedulers::Scheduler;
 use crate::world::Request;
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use serde_json::{Map, Value, json};
 use tepui_api::change::{Change, Done};
 use tepui_api::routes::change::ChangeOptions;
@@ -48,7 +49,7 @@ pub struct CommandFlags {
     #[arg(long, value_name = "ID")]
     app: Option<String>,
     /// Run the command in this image, such as postgres:17. It replaces the image of --app.
-    #[arg(long)]
+    #[arg(long, value_parser = NonEmptyStringValueParser::new())]
     image: Option<String>,
     /// An environment variable for the command. May be repeated.
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = variable)]
