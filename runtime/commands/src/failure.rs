@@ -25,6 +25,9 @@ pub mod code {
     pub const CANNOT_TELL: u8 = 7;
     /// A dry run has found too little capacity for the change.
     pub const DOES_NOT_FIT: u8 = 8;
+    /// A one-off command has succeeded, but some of its output is missing. The code is far from the
+    /// low ones, which the command itself may return.
+    pub const OUTPUT_INCOMPLETE: u8 = 123;
     /// `--timeout` has passed.
     pub const TIMEOUT: u8 = 124;
     /// Interrupted by Ctrl-C. As in shells, the code is 128 plus the number of SIGINT.
@@ -46,6 +49,7 @@ Exit codes:
   6    a deployment failed and was rolled back
   7    --must-fit cannot tell whether the change fits
   8    --must-fit has found that the change does not fit
+  123  a one-off command succeeded, but its output is incomplete
   124  --timeout expired
   130  interrupted by Ctrl-C
   141  the output pipe was closed

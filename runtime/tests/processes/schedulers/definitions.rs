@@ -66,7 +66,7 @@ fn a_command_whose_output_has_a_gap_fails_in_a_pipe() {
     // The file grows by a gigabyte at once, so rotation deletes output before it can be read.
     let script = "truncate -s 1G stdout; until test -e stdout.4; do sleep 0.02; done";
     let small_files = "--env=TEPUI_OUTPUT_FILE_SIZE=4KB";
-    for (end, expected) in [("true", 1), ("exit 3", 3)] {
+    for (end, expected) in [("true", 123), ("exit 3", 3)] {
         let script = format!("{script}; {end}");
         let (code, _, errors) = run(&site, &["run", small_files, "--", &script]);
         assert!(errors.contains("no longer kept"), "{errors}");

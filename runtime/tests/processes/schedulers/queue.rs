@@ -189,3 +189,23 @@ fn an_empty_image_starts_no_command_on_the_host() {
     let refusal = ends(command(&cluster, &format!("run {}", file.display()), ""), 1);
     assert!(refusal.contains("without its container"), "{refusal}");
 }
+
+#[test]
+fn missing_output_is_neither_a_success_nor_a_failure_of_the_command() {
+    let cluster = Cluster::start(1, 1);
+    let _cron = cluster.cron(&[]);
+    until_queue(&cluster);
+    // The file grows by a gigabyte at once, so rotation deletes output before it can be read.
+    let script = "truncate -s 1G stdout; until test -e stdout.4; do sleep 0.02; done";
+    let submit = "queue submit --env=TEPUI_OUTPUT_FILE_SIZE=4KB";
+    for (id, end, expected) in [(1, "true", 123), (2, "exit 3", 3)] {
+        ends(command(&cluster, submit, &format!("{script}; {end}")), 0);
+        let said = ends(command(&cluster, &format!("queue wait {id}"), ""), expected);
+        assert!(said.contains("no longer kept"), "{said}");
+    }
+    for line in ["run", "queue submit --wait"] {
+        let mut to_a_full_disk = command(&cluster, line, "seq 10000; sleep 1");
+        to_a_full_disk.stdout(fs::File::create("/dev/full").unwrap());
+        ends(to_a_full_disk, 123);
+    }
+}

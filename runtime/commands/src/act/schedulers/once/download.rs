@@ -56,7 +56,7 @@ impl Download {
         self.offset - self.rest.len() as u64
     }
 
-    /// Whether some output was deleted before it was read.
+    /// Whether some output was deleted before it was read, or could not be written.
     pub const fn has_gap(&self) -> bool {
         self.has_gap
     }
@@ -113,7 +113,9 @@ impl Download {
                 Ok(0) => return Ok(Progress::CaughtUp),
                 Ok(length) => {
                     self.offset += length as u64;
-                    self.show(session, &part[..length])?;
+                    // The next read continues after these bytes, even if they were not written.
+                    self.show(session, &part[..length])
+                        .inspect_err(|_| self.has_gap = true)?;
                 }
                 // The output was rotated away, or a slow reader has used up the timeout.
                 Err(_) if self.offset > start => break,

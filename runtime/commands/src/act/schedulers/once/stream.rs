@@ -42,7 +42,7 @@ impl Copied {
         match self {
             Copied::Whole => Ok(()),
             Copied::Incomplete => Err(Failure::new(
-                code::FAILED,
+                code::OUTPUT_INCOMPLETE,
                 "the command has succeeded, but its standard output is incomplete",
             )),
         }
