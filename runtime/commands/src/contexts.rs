@@ -136,7 +136,7 @@ impl Reach {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
     pub masters: String,
-    /// The context's name, if one is used.
+    /// The name of the context that is used, or of a protected one with the same address.
     pub name: Option<String>,
     /// Whether the context is protected, so that the user must type its name before every change.
     pub is_protected: bool,
@@ -219,11 +219,14 @@ pub fn target_within(
 }
 
 fn find(to: &To, settings: Option<&Path>, mesos_master: Option<&str>) -> Result<Target, Failure> {
-    let plain = |masters: &str| Target {
-        masters: masters.to_string(),
-        name: None,
-        is_protected: false,
-        is_named: false,
+    let plain = |masters: &str| {
+        let name = protected_context_of(masters, settings);
+        Target {
+            masters: masters.to_string(),
+            is_protected: name.is_some(),
+            name,
+            is_named: false,
+        }
     };
     if let (Some(masters), None) = (&to.master, &to.context) {
         return Ok(plain(masters));
@@ -248,6 +251,23 @@ fn find(to: &To, settings: Option<&Path>, mesos_master: Option<&str>) -> Result<
         is_protected: context.protect,
         is_named: to.context.is_some(),
     })
+}
+
+/// The name of a protected context that shares an address with `masters`.
+fn protected_context_of(masters: &str, settings: Option<&Path>) -> Option<String> {
+    // Ignore errors: --master needs no settings, and a script may run with another user's HOME.
+    let contexts = Contexts::read(settings).ok()?.contexts;
+    let addresses = |text: &str| match text.parse::<Masters>() {
+        Ok(masters) => masters.addresses().to_vec(),
+        Err(_) => Vec::new(),
+    };
+    for (name, context) in contexts.into_iter().filter(|(_, one)| one.protect) {
+        let own = addresses(&credentials::later::with(settings, &context.master));
+        if addresses(masters).iter().any(|one| own.contains(one)) {
+            return Some(name);
+        }
+    }
+    None
 }
 
 #[cfg(test)]

@@ -101,6 +101,26 @@ fn a_protected_cluster_is_named_before_each_change() {
 }
 
 #[test]
+fn a_protected_cluster_is_also_protected_at_its_addresses() {
+    let (mut place, _directory) = place();
+    let masters = "http://10.0.0.1:5050/,10.0.0.2:5050";
+    place.run(&["context", "add", "prod", masters, "--protect"]);
+    for masters in ["10.0.0.1:5050", "10.0.0.3:5050,http://10.0.0.2:5050"] {
+        let ran = place.run(&["kill", "cart.206", "--yes", "--master", masters]);
+        let remedy = "add --yes and --context prod";
+        assert!(
+            ran.code == 5 && ran.errors.contains(remedy),
+            "{}",
+            ran.errors
+        );
+        assert_eq!(place.run(&["agents", "--master", masters]).code, 0);
+    }
+    assert_eq!(place.fake.acts.len(), 0);
+    let other = ["kill", "cart.206", "--yes", "--master", "10.0.0.1:5051"];
+    assert_eq!(place.run(&other).code, 0);
+}
+
+#[test]
 fn masters_can_have_subcommands_with_the_same_flags() {
     let mut place = Place::new(Size::Small);
     let ran = place.run(&["masters", "list", "--master", "a:1,b:2", "--json"]);

@@ -74,7 +74,8 @@ fn a_protected_context_is_read_freely_and_changed_only_by_name() {
         &cluster,
         &format!("context add prod http://{}/ --protect", cluster.master()),
     );
-    for line in [EXECUTE, "exec web true", "masters remove 1"] {
+    let by_address = format!("{EXECUTE} {}", cluster.master_flag());
+    for line in [EXECUTE, &by_address, "exec web true", "masters remove 1"] {
         let output = run(&cluster, line);
         assert_eq!(output.status.code(), Some(5), "{line}: {output:?}");
     }
