@@ -23,18 +23,17 @@ const BYTES_MAX: u64 = 4 << 20;
 type Contents = Result<String, String>;
 
 /// Watches the whitelist file. This queues the initial list for the master, so call it before
-/// agents can connect. A missing or invalid file is not an error: as in Mesos, the master starts
-/// without a whitelist.
+/// agents can connect. A missing or invalid file is not an error, because another program may write
+/// it later. Until then, no agent is offered.
 pub(super) async fn watch(flag: Option<&OsStr>, node: &Handle<MasterNode>) -> Result<(), Failure> {
     let Some(path) = flag.and_then(path_of).map(Path::to_owned) else {
         return Ok(());
     };
-    // Use the first read without waiting for a second one to confirm it: even a partial list is
-    // better than offering all agents.
+    // Use the first read without waiting for a second one to confirm it: a partial list only
+    // delays some offers.
     let first = read(&path);
-    if let Some(hosts) = report(&path, &first) {
-        node.input(Input::Whitelist(hosts)).await;
-    }
+    let hosts = report(&path, &first).unwrap_or_default();
+    node.input(Input::Whitelist(hosts)).await;
     let node = node.clone();
     let mut reads = Reads::new(first);
     let follow = move || {
@@ -97,7 +96,7 @@ fn report(path: &Path, contents: &Contents) -> Option<Whitelist> {
         Ok(hosts) => tracing::info!(hosts = hosts.len(), "read --whitelist {path}"),
         Err(why) => tracing::warn!(
             "cannot read --whitelist {path}: {why}. Until it can be read, the last list applies; \
-             if there was none, all agents are offered"
+             if there was none, no agent is offered"
         ),
     }
     hosts.ok()

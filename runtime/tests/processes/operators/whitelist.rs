@@ -28,7 +28,9 @@ fn the_whitelist_is_read_again_and_outlasts_the_leader() {
         "--log_election_timeout=6secs",
     ]);
     cluster.add_agent(&["--hostname=localhost"]);
-    // The file is missing, so all agents are offered.
+    // The file is missing, so no agent is offered.
+    until_said(&cluster, 0, &["agents", "--state", "unlisted"], "localhost");
+    fs::write(&file, "localhost").unwrap();
     let mut shop = subscribe(&cluster);
     shop.launch(&[task("cart", "sleep 1000", &little())]);
     shop.until("cart", "TASK_RUNNING");
