@@ -77,18 +77,29 @@ async fn large_and_many_headers_pass_in_both_directions() {
 
 #[tokio::test]
 async fn only_a_trusted_proxy_can_name_another_client() {
+    check_client_address(shop(&[domain("shop.example", None)], String::new()).await).await;
+}
+
+#[tokio::test]
+async fn only_a_trusted_proxy_can_name_another_client_on_the_route_of_a_label() {
+    let labels = [("0_VHOST", "shop.example")];
+    let instances = [echo(String::new()).await];
+    check_client_address(app("/web", 0, &labels, &instances)).await;
+}
+
+async fn check_client_address(web: App) {
     let forged = [
         "X-Real-IP",
         "X_Real_IP",
         "True-Client-IP",
         "CF-Connecting-IP",
         "X-Client-IP",
+        "X-Forwarded-For",
         "X_Forwarded_For",
         "X.Forwarded.For",
         "Forwarded",
     ];
     let forged = forged.map(|name| format!("{name}: 192.0.2.1\r\n")).concat();
-    let web = shop(&[domain("shop.example", None)], String::new()).await;
     for has_proxy in [false, true] {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("cfg");
