@@ -1,5 +1,6 @@
 //! What becomes of projects. `tepui-project` compares the reading of their files with Compose's.
 
+mod domains;
 mod meaning;
 
 use crate::{Deployed, FileError, FileKind, Files, Options, Project, Scope, sealing};

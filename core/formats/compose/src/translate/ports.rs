@@ -6,7 +6,7 @@ use crate::node::Node;
 use crate::options::DomainChoice;
 use crate::project::Port;
 use crate::remark::{Remark, excerpt, quoted};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
@@ -50,6 +50,9 @@ pub(super) fn apply(drafts: &mut [Draft], cx: &mut Context<'_>) {
     let mut owners = BTreeMap::new();
     for (index, own) in entries.iter().enumerate() {
         let draft = &mut drafts[index];
+        if !served.contains_key(&index) {
+            refuse_forgotten_domain(draft, cx);
+        }
         for (port, node) in own {
             let is_web = matches!(port.published, Some(80 | 443));
             let is_replaced = match served.get(&index) {
@@ -90,6 +93,32 @@ pub(super) fn apply(drafts: &mut [Draft], cx: &mut Context<'_>) {
             ));
             cx.refusals.push(refusal);
         }
+    }
+}
+
+/// Flags are not stored, so a run that lacks `--domain` would take the site offline.
+fn refuse_forgotten_domain(draft: &Draft, cx: &mut Context<'_>) {
+    if draft.native("publish").is_some() {
+        return;
+    }
+    let running = cx.running(draft).map(|app| app["publish"].clone());
+    for entry in running.iter().filter_map(Value::as_array).flatten() {
+        let Some(domain) = entry["domain"].as_str() else {
+            continue;
+        };
+        let mut flags = cx.options.domains.iter();
+        if flags.any(|flag| flag.domain.eq_ignore_ascii_case(domain)) {
+            continue;
+        }
+        let mut service = quoted(&draft.facts.name).into_owned();
+        if let Some(port) = entry["port"].as_u64() {
+            service += &format!(":{port}");
+        }
+        cx.ask(draft.node.remark(format!(
+            "would lose a domain. To keep it, add `--domain {service}={}`. To stop publishing it, \
+             write `publish: []` in the service's x-tepui",
+            quoted(domain)
+        )));
     }
 }
 
