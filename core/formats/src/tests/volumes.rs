@@ -131,3 +131,20 @@ fn keys_for_other_programs_pass_in_objects_with_fixed_keys() {
     assert_eq!(mistakes(Kind::Group, &definition), "");
     assert_eq!(read(&definition).1, "");
 }
+
+#[test]
+fn a_pods_volume_with_the_name_of_the_groups_volume_is_refused() {
+    let with_volume = |name: &str| {
+        let container = json!({
+            "name": "a",
+            "resources": { "cpus": 1, "mem": 32 },
+            "exec": { "command": { "shell": "x" } },
+            "volumeMounts": [{ "name": name, "mountPath": "files" }],
+        });
+        let pod = json!({ "id": "p", "containers": [container], "volumes": [{ "name": name }] });
+        app_or_group(&json!({ "id": "/shop", "volumes": { "data": {} }, "pods": [pod] }))
+    };
+    let error = format!("{:?}", with_volume("data").unwrap_err());
+    assert!(error.contains("deleted with its instance"), "{error}");
+    with_volume("scratch").unwrap();
+}
