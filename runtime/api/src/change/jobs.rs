@@ -134,7 +134,7 @@ fn define(to: &mut Connection<'_>, name: &str, definition: &Value) -> Result<Pla
     let has = |key: &str| !crate::schedulers::editor::is_empty(&definition[key]);
     let options = tepui_formats::options::KEYS.into_iter();
     let mut keys = options.chain(["container", "fetch", "secrets"]);
-    if keys.any(|key| key != "command" && has(key)) || has("parents") && has("schedule") {
+    if keys.any(|key| key != "command" && has(key)) {
         calls.push(Call::new(
             "POST",
             "/scheduler/check".to_string(),
