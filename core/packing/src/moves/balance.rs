@@ -1,4 +1,4 @@
-//! Finds moves for a running cluster, either to balance the load of machines or to empty machines.
+//! Finds moves for a running cluster that balance the load of its machines.
 //!
 //! The load of a machine is the requested share of its cpus or of its memory, whichever is larger.
 
@@ -83,21 +83,4 @@ fn best_move(snapshot: &Snapshot, board: &Board<'_>, from: usize) -> Option<(usi
         Some((higher, Reverse(count(from) - count(to)), task, to))
     });
     each.min().map(|(_, _, task, to)| (task, to))
-}
-
-/// Returns those of the movable `tasks` that cannot be placed on any open machine. The caller must
-/// have closed the machines on which they run. Tasks are placed greedily, largest first, so a
-/// better packing may exist.
-#[must_use]
-pub fn without_room(snapshot: &Snapshot, terms: &Terms, tasks: &[usize]) -> BTreeSet<usize> {
-    let mut board = Board::new(snapshot, terms);
-    let mut tasks = Vec::from_iter(tasks.iter().copied().filter(|task| terms.movable[*task]));
-    tasks
-        .sort_by_key(|task| Reverse((board.shape(*task).cpu_milli, board.shape(*task).memory_mib)));
-    // Take the tasks off their machines first, because a scheduler counts departing tasks neither
-    // for constraints nor for capacity.
-    tasks.iter().for_each(|task| board.lift(*task));
-    board.stays_even = false;
-    tasks.retain(|task| board.first(*task).map(|at| board.put(*task, at)).is_none());
-    tasks.into_iter().collect()
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 use tepui_core::rng::SplitMix64;
-use tepui_plan::compact::balance::{balance, without_room};
+use tepui_plan::compact::balance::balance;
 
 fn balanced(snapshot: &Snapshot) -> Vec<Move> {
     balance(snapshot, &free_terms(snapshot), 1000, &Budget::default())
@@ -44,12 +44,4 @@ fn the_moves_obey_all_rules_and_a_second_search_finds_none() {
         made += moves.len();
     }
     assert!(made > 600, "{made}");
-}
-
-#[test]
-fn tasks_that_fit_on_no_other_machine_are_named() {
-    let mut snapshot = cpus(of_four_cpus(2), &[(0, 1), (0, 3), (1, 2)]);
-    snapshot.machines[0].closed = true;
-    let stuck = without_room(&snapshot, &free_terms(&snapshot), &[0, 1]);
-    assert_eq!(stuck, [1].into());
 }
