@@ -33,13 +33,6 @@ impl Expanded {
         let has_image = !is_blank(&self.definition["container"]["image"]);
         self.volumes(has_image);
         self.job_command(has_image);
-        // In the long form, an invalid reference would only make the job lose all its secrets.
-        if self.uses_secrets
-            && self.invalid.is_empty()
-            && let Some(why) = crate::chronos::read::secrets_problem(&self.definition)
-        {
-            self.refuse("/", why);
-        }
     }
 
     fn lift_docker(&mut self) {

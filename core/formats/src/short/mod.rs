@@ -50,7 +50,7 @@ pub struct Expanded {
     /// For each part of the long form that was generated, its path and that of its short form.
     origins: Vec<(String, String)>,
     /// Whether a short form uses a secret.
-    uses_secrets: bool,
+    pub(crate) uses_secrets: bool,
     /// Whether the definition has `secrets` of its own.
     declares_secrets: bool,
     /// The `secrets` of the app that a partial update changes.
@@ -341,8 +341,10 @@ fn scalar_text(value: &Value) -> Option<String> {
     }
 }
 
-/// Quotes a word for a shell, if it needs that.
-pub(crate) fn quoted(word: &str) -> String {
+/// Quotes a word for a shell, if it needs that. Apps store the result, so other quotes, such as
+/// those of `shlex`, would restart them.
+#[must_use]
+pub fn quoted(word: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=,+@%".contains(c);
     if !word.is_empty() && word.chars().all(is_plain) {
         word.into()

@@ -223,6 +223,9 @@ fn a_mistake_is_named_in_the_terms_of_the_file() {
         assert!(found.starts_with(&format!("/apps(0){wanted}")), "{found}");
     }
     let owned = json!({ "path": "key", "secret": "s", "owner": "root" });
+    let definition = json!({ "name": "j", "cmd": "x", "volumes": owned });
+    let error = job(&definition, Wall(0)).unwrap_err().to_string();
+    assert!(error.contains("only in an image"), "{error}");
     for (key, value, wanted) in [
         ("schedule", json!("daily"), "/schedule: "),
         ("image", json!("alpine 3.20"), "/image: must not contain"),
@@ -231,7 +234,6 @@ fn a_mistake_is_named_in_the_terms_of_the_file() {
             json!({ "path": "/a", "size": 1 }),
             "/volumes(0)/size: a job cannot",
         ),
-        ("volumes", owned, "only in an image"),
     ] {
         let definition = json!({ "name": "j", "cmd": "x", key: value });
         let found = mistakes(Kind::Job, &definition);

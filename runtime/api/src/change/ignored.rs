@@ -114,6 +114,9 @@ mod tests {
         let variables = json!([{ "name": "A", "secret": "undeclared" }]);
         let job = json!({ "name": "j", "command": "x", "environmentVariables": variables });
         assert!(messages(job)[0].starts_with("j would run without its secrets: "));
+        let owned = json!({ "path": "key", "secret": "s", "owner": "root" });
+        let job = json!({ "name": "j", "cmd": "x", "volumes": owned });
+        assert!(messages(job)[0].contains("only in an image"));
         let job = json!({ "name": "j", "command": "x", "gpus": 0.5 });
         assert!(messages(job)[0].starts_with("j would run without GPUs: "));
     }

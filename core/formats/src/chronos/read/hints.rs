@@ -56,9 +56,7 @@ pub fn add_hints(posted: &Value, job: &Job, hints: &mut Hints) {
 #[must_use]
 pub fn dropped_needs(long: &Value, job: &Job) -> Vec<(&'static str, String)> {
     let mut dropped = Vec::new();
-    if job.secrets.is_empty()
-        && let Err(why) = Fields::of(long, "it").and_then(|long| secrets::add(long, job))
-    {
+    if let Some(why) = secrets::why_ignored(long, job) {
         dropped.push(("its secrets", why));
     }
     if let Err(why) = Fields::of(long, "it").and_then(|long| gpus(long, job)) {

@@ -86,8 +86,12 @@ pub fn post(value: &Value, defaults: &Defaults, now: Wall) -> Result<Post, Error
     let mut plain = job(name.clone(), fields, defaults, now).map_err(in_job)?;
     // Chronos ignores `gpus` and secrets, so invalid ones are no error. See `dropped_needs`.
     plain.gpus = gpus(fields, &plain).unwrap_or(0);
-    let with_secrets = secrets::add(fields, &plain).ok().flatten();
-    let mut job = with_secrets.unwrap_or(plain);
+    let mut job = match secrets::add(fields, &plain) {
+        Ok(Some(with_secrets)) => with_secrets,
+        // No client of Chronos sends a short form.
+        Err(why) if long.uses_secrets => return Err(in_job(why)),
+        Ok(None) | Err(_) => plain,
+    };
     let read = options::read(&long.definition);
     options::add(&mut job, read.map_err(in_job)?);
     Ok(Post {

@@ -9,7 +9,6 @@ mod secrets;
 
 pub use hints::{add_hints, dropped_needs};
 pub use job::{Defaults, post};
-pub(crate) use secrets::problem as secrets_problem;
 
 use super::{BodyError, Error};
 use crate::Hints;

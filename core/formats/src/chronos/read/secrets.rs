@@ -29,17 +29,21 @@ pub(super) fn add(posted: Fields, plain: &Job) -> Result<Option<Job>, String> {
     Ok(Some(job))
 }
 
-/// The first mistake in the secrets of a job, which [`add`] would ignore all of them for.
-pub(crate) fn problem(job: &Value) -> Option<String> {
-    let fields = Fields::of(job, "a job").ok()?;
-    let secrets = match read(fields) {
-        Ok(secrets) => secrets,
-        Err(why) => return Some(why),
-    };
-    // An invalid container is an error anyway.
-    let (container, _) = container::read(fields, !secrets.files.is_empty()).ok()?;
-    let (_, why) = secrets.problems(container.as_ref()).into_iter().next()?;
-    Some(why)
+/// Why `job` has no secrets although `posted`, from which it was read, refers to one.
+pub(super) fn why_ignored(posted: &Value, job: &Job) -> Option<String> {
+    if !job.secrets.is_empty() {
+        return None;
+    }
+    if let Err(why) = Fields::of(posted, "it").and_then(|posted| add(posted, job)) {
+        return Some(why);
+    }
+    let lists = [
+        &posted["environmentVariables"],
+        &posted["container"]["volumes"],
+    ];
+    let mut entries = lists.into_iter().filter_map(Value::as_array).flatten();
+    let has_reference = entries.any(|entry| entry["secret"].is_string());
+    has_reference.then(|| "an entry with a secret must have no value and no hostPath".into())
 }
 
 /// Reads the job's `secrets` field, and the references to secrets in its environment variables and

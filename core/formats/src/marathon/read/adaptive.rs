@@ -10,10 +10,22 @@ pub const ROLLOUT_LABEL: &str = "TEPUI_ROLLOUT";
 /// The label that contains `autoscale` as JSON, for clients that fail on unknown keys.
 pub const AUTOSCALE_LABEL: &str = "TEPUI_AUTOSCALE";
 
-const ROLLOUT_KEYS: &str = "deadlineSeconds, autoRevert, canaries, autoPromoteSeconds, \
-                            minUptimeSeconds, warmUp";
-const AUTOSCALE_KEYS: &str = "minInstances, maxInstances, cpu, requestsPerSecond, \
-                              scaleDownAfterSeconds, sleepAfterSeconds";
+const ROLLOUT_KEYS: &[&str] = &[
+    "deadlineSeconds",
+    "autoRevert",
+    "canaries",
+    "autoPromoteSeconds",
+    "minUptimeSeconds",
+    "warmUp",
+];
+const AUTOSCALE_KEYS: &[&str] = &[
+    "minInstances",
+    "maxInstances",
+    "cpu",
+    "requestsPerSecond",
+    "scaleDownAfterSeconds",
+    "sleepAfterSeconds",
+];
 
 /// Reads `rollout` and `autoscale` into `app`. Call this after its labels and instances were read.
 pub fn apply(json: &Field<'_>, app: &mut App, current: Option<&App>) {
@@ -46,18 +58,19 @@ fn setting<T>(
     json: &Field<'_>,
     id: &PathId,
     key: &str,
-    keys: &str,
+    keys: &[&str],
     label: Option<String>,
     read: impl Fn(&Field<'_>) -> T,
 ) -> Option<T> {
     let given = json.at(key);
     if let Some(all) = given.value().as_object()
-        && (all.is_empty() || keys.split(", ").any(|one| all.contains_key(one)))
+        && (all.is_empty() || keys.iter().any(|one| all.contains_key(*one)))
     {
         return Some(read(&given));
     }
     // Only give a hint: unknown keys are accepted, so this key may be meant for another program.
     if !given.is_missing() {
+        let keys = keys.join(", ");
         json.hint(
             id,
             &format!("{key} is ignored, because it has none of {keys}"),
@@ -66,17 +79,9 @@ fn setting<T>(
     from_label(json, key, &label?, |given| given.object().map(read))?
 }
 
-/// Rejects unknown keys, because a typo would silently leave a rolling update without its
-/// safeguard.
-fn refuse_unknown(json: &Field<'_>, keys: &str) {
-    let is_known = |key: &str| key == "currentInstances" || keys.split(", ").any(|one| one == key);
-    for (_, field) in json.own_entries().filter(|(key, _)| !is_known(key)) {
-        field.invalid(format!("is unknown: use {keys}"));
-    }
-}
-
 fn rollout(json: &Field<'_>) -> Rollout {
-    refuse_unknown(json, ROLLOUT_KEYS);
+    // A typo would silently leave a rolling update without its safeguard.
+    json.refuse_unknown(ROLLOUT_KEYS);
     let deadline = json.at("deadlineSeconds").seconds();
     Rollout {
         deadline,
@@ -92,7 +97,7 @@ fn autoscale(json: &Field<'_>) -> Option<Autoscale> {
     if json.is_empty() {
         return None;
     }
-    refuse_unknown(json, AUTOSCALE_KEYS);
+    json.refuse_unknown(&[AUTOSCALE_KEYS, &["currentInstances"]].concat());
     let min = json.at("minInstances").count();
     let sleep = json.at("sleepAfterSeconds");
     if min != Some(0) && !sleep.is_missing() {

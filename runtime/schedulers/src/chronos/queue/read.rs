@@ -8,6 +8,7 @@ use serde_json::{Map, Value, json};
 use std::sync::Arc;
 use tepui_documents::{Kind, unknown_keys};
 use tepui_formats::chronos::read::{self, Defaults};
+use tepui_formats::short;
 use tepui_jobs::{CatchUp, Job, OnLost, OnPreempted};
 use tepui_queue::{Indices, Submission};
 
@@ -64,12 +65,11 @@ pub fn posted(body: Value, defaults: &Defaults, hints: &Hints) -> Result<Posted,
     job.validate()?;
     refuse_settings_of_jobs(&job)?;
     hints.collect(|hints| read::add_hints(&definition, &job, hints));
-    // For Chronos' clients, the reader drops invalid secrets, and gives only a hint.
-    if job.secrets.is_empty() && refers_to_secrets(&definition) {
-        let why = hints.list().join(" ");
-        return Err(Refusal::from(format!(
-            "the submission has an invalid secret ({why})"
-        )));
+    // For Chronos' clients, the reader drops invalid secrets and GPUs, and gives only a hint.
+    let long = short::expand(short::Kind::Job, &definition);
+    if let Some((need, why)) = read::dropped_needs(&long.definition, &job).first() {
+        let text = format!("the submission would run without {need}: {why}");
+        return Err(Refusal::from(text));
     }
     Ok(Posted {
         job,
@@ -79,14 +79,6 @@ pub fn posted(body: Value, defaults: &Defaults, hints: &Hints) -> Result<Posted,
         running_max,
         hosts: hosts.unwrap_or(1),
     })
-}
-
-fn refers_to_secrets(definition: &Value) -> bool {
-    let container = &definition["container"];
-    let lists = [&definition["environmentVariables"], &container["volumes"]];
-    let entries = lists.into_iter().filter_map(Value::as_array).flatten();
-    let mut entries = entries.chain([&container["pullConfig"]]);
-    entries.any(|entry| entry["secret"].is_string())
 }
 
 /// Removes `key`, and returns its value. `expected` describes a valid value.

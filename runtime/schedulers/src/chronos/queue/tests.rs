@@ -69,8 +69,12 @@ async fn a_repeated_submission_is_stored_once() {
 async fn invalid_submissions_are_refused_with_the_reason() {
     let client = Client::new();
     let variables = json!([{ "name": "KEY", "secret": "undeclared" }]);
+    let both = json!([{ "name": "KEY", "value": "v", "secret": "key" }]);
+    let docker = json!({ "type": "DOCKER", "image": "trainer" });
     for (more, reason) in [
         (json!({ "environmentVariables": variables }), "undeclared"),
+        (json!({ "environmentVariables": both }), "no value"),
+        (json!({ "gpus": 1, "container": docker }), "without GPUs"),
         (json!({ "arry": "1-3" }), "arry"),
         (json!({ "array": "3-1" }), "ascending"),
         (json!({ "array": 3 }), "'array' must be"),
