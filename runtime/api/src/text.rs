@@ -3,20 +3,15 @@
 pub use tepui_render::{is_plain, plain, symbol};
 
 use crate::model::Amounts;
+use tepui_formats::short::quoted;
 
 /// Formats a `tepui` command that can be pasted into a shell. Words that contain spaces or shell
 /// metacharacters are quoted.
 pub fn command(words: impl IntoIterator<Item = impl AsRef<str>>) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_=./:,@%+".contains(c);
     let mut line = String::from("tepui");
     for word in words {
-        let word = word.as_ref();
         line.push(' ');
-        if !word.is_empty() && word.chars().all(is_plain) {
-            line.push_str(word);
-        } else {
-            line.push_str(&format!("'{}'", word.replace('\'', r"'\''")));
-        }
+        line.push_str(&quoted(word.as_ref()));
     }
     line
 }

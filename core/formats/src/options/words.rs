@@ -1,4 +1,6 @@
 //! Splits a command into words as a shell would, but expands nothing.
+//!
+//! `shlex` would drop everything from a `#` on, and cannot tell a quoted `;` from an operator.
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -81,15 +81,11 @@ impl fmt::Display for Pacing {
         let timeout = show_duration(self.timeout);
         write!(f, " --speed {} --patience {timeout}", self.speed)?;
         if !self.command.is_empty() {
-            f.write_str(" --")?;
+            let words = self.command.iter().map(String::as_str);
+            let line = shlex::try_join(words).expect("arguments contain no NUL");
+            write!(f, " -- {line}")?;
         }
-        let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:=".contains(letter);
-        self.command.iter().try_for_each(|word| {
-            match !word.is_empty() && word.chars().all(is_plain) {
-                true => write!(f, " {word}"),
-                false => write!(f, " '{}'", word.replace('\'', r"'\''")),
-            }
-        })
+        Ok(())
     }
 }
 

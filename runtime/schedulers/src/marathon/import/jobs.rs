@@ -100,12 +100,8 @@ impl<'a> Import<'a> {
         let Some(due) = crate::chronos::skipped_start(job, verdict == Verdict::Resumed) else {
             return when;
         };
-        let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
-        let name = match name.chars().all(is_plain) {
-            true => name.to_owned(),
-            false => format!("'{}'", name.replace('\'', r"'\''")),
-        };
-        format!("{when}; was due at {due}: tepui run --job {name}")
+        let command = tepui_api::text::command(["run", "--job", name]);
+        format!("{when}; was due at {due}: {command}")
     }
 }
 

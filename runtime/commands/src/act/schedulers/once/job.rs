@@ -177,7 +177,8 @@ pub fn set_variable(job: &mut Value, entry: Value) {
     job["environmentVariables"] = json!(variables);
 }
 
-/// Joins words into a line for the shell.
+/// Joins words into a line for the shell. The quotes must not change: the queue compares a repeated
+/// submission with the stored one that has its key.
 pub fn quoted(words: &[String]) -> String {
     let quote = |word: &String| format!("'{}'", word.replace('\'', r"'\''"));
     Vec::from_iter(words.iter().map(quote)).join(" ")
