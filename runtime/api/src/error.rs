@@ -158,7 +158,7 @@ pub fn unknown_name(text: &str) -> Option<&str> {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[cfg_attr(test, schemars(rename = "Error"))]
 pub struct ErrorBody {
-    /// Masters before 0.4.0 send no code.
+    /// The kind of the error.
     #[cfg_attr(test, schemars(with = "ErrorCode"))]
     pub code: Option<ErrorCode>,
     /// What has failed. The wording can change.
@@ -206,7 +206,7 @@ impl ErrorBody {
         self
     }
 
-    /// The error's code. For an older master, it is derived from the status and the message.
+    /// The error's code. Routes outside the API send none, so it is derived from their message.
     #[must_use]
     pub fn code_at(&self, status: u16) -> ErrorCode {
         self.code

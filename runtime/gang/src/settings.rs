@@ -24,7 +24,7 @@ impl Settings {
         let invalid = |name: &str| {
             io::Error::other(format!(
                 "{name} is missing or invalid. Start a job on several hosts with 'tepui queue \
-                 submit --hosts N', after all masters have been upgraded"
+                 submit --hosts N'"
             ))
         };
         let text = |name: &str| variable(name).ok_or_else(|| invalid(name));

@@ -3,13 +3,12 @@
 use super::Plan;
 use crate::answer::Refusal;
 use crate::model::AgentState;
-use crate::schedulers::queue::{self, Address, Checked, PATH, Submission, check_release};
+use crate::schedulers::queue::{self, Address, Checked, PATH, Submission};
 use crate::schedulers::{Call, Connection, Stop, counted};
 use serde_json::Value;
 
 pub(super) fn submit(to: &mut Connection<'_>, name: &str, work: &Value) -> Result<Plan, Stop> {
     let [reply] = to.ask([Call::new("POST", format!("{PATH}?dryRun=true"), Some(work))])?;
-    check_release(reply)?;
     let checked: Checked = reply.read()?;
     let call = Call::new("POST", PATH.to_string(), Some(work));
     let mut plan = Plan::new(["Submit", "Submitted"], name, call);

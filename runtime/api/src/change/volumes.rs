@@ -148,8 +148,8 @@ fn retention(listed: &Volumes) -> String {
     }
     let time = seconds(listed.keep_seconds.max(REPLACED_SECONDS_MIN));
     let exception = match listed.reclaims_early {
-        Some(false) => "",
-        Some(true) | None => ", or earlier if an app needs its disk space",
+        false => "",
+        true => ", or earlier if an app needs its disk space",
     };
     format!("Its data can be deleted after {time}{exception}.")
 }
@@ -162,8 +162,8 @@ pub(super) fn say_fate(plan: &mut Plan, to: &mut Connection<'_>, wipe: bool) -> 
     };
     let keep = volumes.keep_seconds;
     let exception = match volumes.reclaims_early {
-        Some(false) => "",
-        Some(true) | None => ", unless another app needs their disk space",
+        false => "",
+        true => ", unless another app needs their disk space",
     };
     let until = Moment(to.now().0.saturating_add((keep * 1e3) as u64));
     plan.say(match () {

@@ -173,8 +173,8 @@ fn unauthenticated(cluster: &Cluster) -> Option<Fault> {
     if cluster.about.is_secure {
         return None;
     }
-    // Nodes of earlier releases do not report whether they listen beyond loopback, so infer that
-    // from their address.
+    // For a node that has not reported that it listens beyond loopback, infer that from its
+    // address.
     let is_exposed = |address: &str| {
         let reported = cluster
             .releases

@@ -101,7 +101,7 @@ pub fn usage(context: &Context<'_>) -> Result<AppUsage, Stop> {
     };
     schedulers::usage::usage(&mut to, id, range)?.ok_or_else(|| {
         let text = format!("There is no usage of the app {}.", absolute(id));
-        let next = "Check that the app exists, and that its scheduler is upgraded.";
+        let next = "Check that the app exists.";
         Refusal::NotFound(text, next.to_string()).into()
     })
 }

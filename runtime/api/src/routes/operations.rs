@@ -30,7 +30,7 @@ pub struct Operations {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct LeftOut {
     pub framework_id: String,
-    /// False if its release has no operations, so that none is missing.
+    /// Always true.
     pub may_have_operations: bool,
     /// A sentence with the reason.
     pub text: String,
@@ -48,16 +48,14 @@ pub struct Gathered {
 impl Gathered {
     fn leave_out(&mut self, framework: &Framework, why: &Refusal) {
         let name = start(&framework.name, 100);
-        let is_earlier = matches!(why, Refusal::UnknownRoute(..));
         let reason = match why {
-            _ if is_earlier => "runs a release without operations",
             Refusal::Unauthenticated => "requires a password, so its operations are left out",
             Refusal::Forbidden(_) => "denies the request, so its operations are left out",
             _ => "does not answer, so its operations are left out",
         };
         self.left_out.push(LeftOut {
             framework_id: framework.id.to_string(),
-            may_have_operations: !is_earlier,
+            may_have_operations: true,
             text: format!("The scheduler {name} {reason}."),
         });
     }
@@ -190,8 +188,7 @@ fn find(context: &Context<'_>, selector: &str) -> Result<(OperationRow, usize), 
     if let Some(row) = gathered.rows.into_iter().find(|row| row.id == name) {
         return Ok((row, gathered.replies));
     }
-    let mut left_out = gathered.left_out.iter();
-    Err(match left_out.find(|one| one.may_have_operations) {
+    Err(match gathered.left_out.first() {
         Some(one) => {
             let text = format!("The operation {name} was not found. {}", one.text);
             Refusal::SchedulerUnreachable(text).into()

@@ -130,7 +130,9 @@ fn of_apps(parts: &[&str]) -> Option<Value> {
         }),
         ["groups", "shop"] => json!({ "id": "/shop", "version": VERSION }),
         ["apps", "shop", name] => json!({ "app": app(name)? }),
-        ["apps", "shop", _, "versions"] => json!({ "versions": [VERSION, EARLIER] }),
+        ["apps", "shop", _, "versions"] => json!({
+            "versions": [VERSION, EARLIER], "tepui": { "rollbackTo": EARLIER },
+        }),
         ["apps", "shop", name, "versions", at] if at.starts_with("2026-12-17") => app(name)?,
         ["apps", "shop", name, "versions", _] => {
             let mut earlier = app(name)?;
@@ -139,7 +141,7 @@ fn of_apps(parts: &[&str]) -> Option<Value> {
             earlier
         }
         ["volumes"] => json!({
-            "keepSeconds": 259_200,
+            "keepSeconds": 259_200, "reclaimsEarly": true,
             "volumes": [volume(1, "/shop/db"), volume(2, "/old"), volume(3, "/old")],
         }),
         ["operations"] => json!({ "operations": [super::operations::of_volume()] }),

@@ -538,7 +538,7 @@ pub fn app(to: &mut Connection<'_>, id: &str) -> Result<AppDetail, Stop> {
         one.service.containers.truncate(ENDPOINTS_MAX);
     }
     let mut running = running.read::<Vec<Deployment>>()?.into_iter();
-    let (versions, history) = newest(versions, &app.version)?;
+    let (versions, history) = newest(versions)?;
     let definition = definition(json);
     Ok(AppDetail {
         scheduler: to.scheduler().clone(),
@@ -596,21 +596,18 @@ report! {
 
 /// Parses the scheduler's list of an app's versions. Returns the versions, newest first, and a
 /// `History` that says which of them never became ready and which one a rollback would restore.
-fn newest(reply: &Reply, current: &str) -> Result<(Vec<String>, History), Refusal> {
+fn newest(reply: &Reply) -> Result<(Vec<String>, History), Refusal> {
     #[derive(Deserialize)]
     struct Listed {
         versions: Vec<String>,
-        tepui: Option<History>,
+        #[serde(default)]
+        tepui: History,
     }
     let listed: Listed = reply.read()?;
     let mut versions = listed.versions;
     versions.sort_unstable_by(|a, b| b.cmp(a));
     versions.truncate(LISTED_MAX);
-    // An older scheduler does not report which versions became ready.
-    let mut history = listed.tepui.unwrap_or_else(|| History {
-        never_served: Vec::new(),
-        rollback_to: versions.iter().find(|one| one.as_str() < current).cloned(),
-    });
+    let mut history = listed.tepui;
     history.never_served.truncate(LISTED_MAX);
     Ok((versions, history))
 }

@@ -2,7 +2,7 @@
 
 use super::report::report;
 use super::settings::{Setting, of_job};
-use super::{Call, Connection, Reply, Rows, Scheduler, Stop, Wanted, counted, with_query};
+use super::{Call, Connection, Rows, Scheduler, Stop, Wanted, counted, with_query};
 use crate::answer::Refusal;
 use crate::text::{ended, separated};
 use crate::time::{Moment, span};
@@ -359,16 +359,6 @@ report! {
     }
 }
 
-/// Fails if `reply`, to a request for [`PATH`] itself, shows that the scheduler has no queue.
-pub(crate) fn check_release(reply: &Reply) -> Result<(), Refusal> {
-    if reply.status == 404 {
-        let text = "The scheduler of jobs runs a release that has no queue.";
-        let next = "Upgrade all instances of `tepui cron`.";
-        return Err(Refusal::NotFound(text.to_string(), next.to_string()));
-    }
-    Ok(())
-}
-
 pub(crate) fn list(
     to: &mut Connection<'_>,
     wanted: &Wanted<'_>,
@@ -382,7 +372,6 @@ pub(crate) fn list(
         ("limit", &wanted.limit.to_string()),
     ];
     let [reply] = to.ask([Call::get(with_query(PATH, &query))])?;
-    check_release(reply)?;
     let mut listed: Listed = reply.read()?;
     listed.users.truncate(LISTED_MAX);
     let rows = Rows {

@@ -76,7 +76,7 @@ report! {
         /// `failed`, `reverted`, `cancelled` or `superseded`.
         pub outcome: String => "outcome",
         pub reason: Option<String> => "reason",
-        /// The app that made the deployment fail. A scheduler before 0.4.0 omits it.
+        /// The app that made the deployment fail.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub failed_in: Option<String> => "failedIn" if some,
         pub at: Moment => "at",
@@ -106,12 +106,7 @@ impl FailedDeployment {
     /// Whether this app caused the deployment to fail.
     #[must_use]
     pub fn is_caused_by(&self, app: &str) -> bool {
-        if let Some(id) = &self.failed_in {
-            return id == app;
-        }
-        // A scheduler before 0.4.0 names the app only in its reason.
-        let reason = self.reason.as_deref().unwrap_or_default();
-        reason.starts_with(&format!("{FAILED_IN}{app}:"))
+        self.failed_in.as_deref() == Some(app)
     }
 
     /// Describes the outcome, as the rest of a sentence that starts with "The deployment".
@@ -184,15 +179,4 @@ impl Autoscale {
         let why = self.why.as_deref().map(ended).unwrap_or_default();
         format!("{text}. {why}").trim_end().to_string()
     }
-}
-
-#[test]
-fn the_cause_is_read_from_the_reason_only_if_the_field_is_missing() {
-    let mut failed = FailedDeployment {
-        reason: Some("The deployment failed in /a: it crashed.".into()),
-        ..FailedDeployment::default()
-    };
-    assert!(failed.is_caused_by("/a") && !failed.is_caused_by("/b"));
-    failed.failed_in = Some("/b".into());
-    assert!(failed.is_caused_by("/b") && !failed.is_caused_by("/a"));
 }

@@ -38,26 +38,13 @@ report! {
         /// The affected app. `None` for a problem of a host.
         #[serde(default)]
         pub app: Option<String> => "app",
-        /// The name of the load balancer's host, if exactly one load balancer has the problem. A
-        /// scheduler before 0.4.0 omits it.
+        /// The name of the load balancer's host, if exactly one load balancer has the problem.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub balancer: Option<String> => "balancer" if some,
         pub text: String => "text",
         /// Whether no load balancer serves the app.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         pub critical: bool => "critical" if set,
-    }
-}
-
-impl RoutingAlert {
-    /// Whether the load balancer on the host of this name has the problem.
-    #[must_use]
-    pub fn is_of_balancer(&self, host: &str) -> bool {
-        match &self.balancer {
-            Some(own) => own == host,
-            // A scheduler before 0.4.0 names the host only in the text.
-            None => self.text.contains(&format!(" {host} ")),
-        }
     }
 }
 
@@ -293,15 +280,5 @@ mod tests {
         assert_eq!(name(json!({ "mode": "container" })).unwrap(), "db.eu.shop");
         assert_eq!(name(json!({ "mode": "container", "name": "cni" })), None);
         assert_eq!(name(json!({ "mode": "host" })), None);
-    }
-
-    #[test]
-    fn the_balancer_is_read_from_the_text_only_if_the_field_is_missing() {
-        let text = "The load balancer on edge does not run: port 80 is taken";
-        let older = json!({ "kind": "route", "text": text });
-        let mut alert: RoutingAlert = serde_json::from_value(older).unwrap();
-        assert!(alert.is_of_balancer("edge") && !alert.is_of_balancer("core"));
-        alert.balancer = Some("edge".into());
-        assert!(alert.is_of_balancer("edge") && !alert.is_of_balancer("port"));
     }
 }

@@ -116,10 +116,10 @@ report! {
         pub keep_seconds: u64 => "keepSeconds",
         /// Whether the retained volumes of destroyed apps are deleted early when an app needs their
         /// space.
-        pub reclaims_early: Option<bool> => "reclaimsEarly",
+        pub reclaims_early: bool => "reclaimsEarly",
         /// Whether a volume that `POST /v2/volumes/attach` replaces stays until a user wipes it.
         pub keeps_replaced: bool => "keepsReplaced",
-        /// Whether that holds only for named volumes, because the cluster has earlier defaults.
+        /// Whether that holds only for named volumes: release 0.4.0 with `--defaults 0.3`.
         #[serde(skip_serializing_if = "std::ops::Not::not")]
         pub expires_own: bool => "expiresOwn" if set,
         pub volumes: Vec<Volume> => "volumes",

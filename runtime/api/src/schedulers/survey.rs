@@ -170,7 +170,7 @@ impl Survey {
     }
 }
 
-/// Ignores a failure: the scheduler has just answered, so it probably runs an earlier release.
+/// Ignores a failure: the rest of the survey is useful without the operations.
 fn read_operations(to: &mut Connection<'_>) -> Result<Vec<OperationRow>, Calls> {
     match operations::list(to) {
         Err(Stop::Calls(calls)) => Err(Calls {

@@ -16,8 +16,8 @@ const VALUE_MAX: f32 = 1e12;
 /// The end of the year 9999, in seconds since 1970.
 const TIME_MAX: u64 = 253_402_300_799;
 
-/// Returns `None` if the app is unknown, or if its scheduler is of an earlier release. Without a
-/// `range`, the scheduler chooses the shortest one that covers the app's history.
+/// Returns `None` if the app is unknown. Without a `range`, the scheduler chooses the shortest one
+/// that covers the app's history.
 pub fn usage(
     to: &mut Connection<'_>,
     id: &str,

@@ -23,7 +23,7 @@ pub struct Volumes {
     /// How long the volumes of a destroyed app are kept.
     pub keep_seconds: f64,
     /// See [`storage::Listed::reclaims_early`].
-    pub reclaims_early: Option<bool>,
+    pub reclaims_early: bool,
     /// Whether an app's own volume stays after it was replaced, until a user wipes it.
     pub keeps_replaced: bool,
     pub volumes: Vec<Volume>,
@@ -213,11 +213,7 @@ impl Removal {
 impl Volumes {
     pub fn read(to: &mut Connection<'_>) -> Result<Volumes, Stop> {
         let [reply] = to.ask([Call::get("/v2/volumes".to_string())])?;
-        // Earlier releases lack this route, and keep no volumes.
-        match reply.status {
-            404 => Ok(Volumes::default()),
-            _ => Ok(reply.read::<storage::Listed>()?.into()),
-        }
+        Ok(reply.read::<storage::Listed>()?.into())
     }
 
     /// Removes and returns the first copies of those named volumes that `is_wanted` accepts.

@@ -104,8 +104,7 @@ pub struct Page<'a> {
 impl Page<'_> {
     /// Whether no rows can be missing.
     fn is_complete(&self) -> bool {
-        let mut left_out = self.left_out.iter().flatten();
-        !left_out.any(|one| one.may_have_operations)
+        self.left_out.as_ref().is_none_or(Vec::is_empty)
     }
 
     pub fn show_left_out(&self, session: &mut Session<'_, '_>) {

@@ -104,7 +104,7 @@ pub fn watch<R: DeserializeOwned>(
                 if screen.is_some() || was_complete {
                     page.show_left_out(session);
                 }
-                was_complete = page.left_out.as_ref().is_none_or(Vec::is_empty);
+                was_complete = page.is_complete();
             }
             Err(failure) if !has_begun => return Err(failure),
             Err(failure) => changes.excuse(session, failure)?,

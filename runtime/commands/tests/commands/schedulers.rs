@@ -140,9 +140,9 @@ fn a_scheduler_cannot_control_the_terminal() {
 
 /// The sample response, except that the previous version never became ready.
 fn with_broken_version(call: &Call, rollback_to: &str) -> Reply {
-    let versions = r#""2026-12-09T09:30:00.000Z"]"#;
-    let history = format!(r#"{{"neverServed":[{versions},"rollbackTo":{rollback_to}}}"#);
-    edited(call, versions, &format!(r#"{versions},"tepui":{history}"#))
+    let previous = r#""2026-12-09T09:30:00.000Z""#;
+    let history = format!(r#""neverServed":[{previous}],"rollbackTo":{rollback_to}"#);
+    edited(call, &format!(r#""rollbackTo":{previous}"#), &history)
 }
 
 #[test]

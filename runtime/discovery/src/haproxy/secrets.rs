@@ -98,7 +98,6 @@ async fn read(
         // Discard the parser's error message, because it could quote a private key from the
         // response.
         200 => serde_json::from_slice(&answer.body).map_err(|_| format!("{master} sent no JSON")),
-        404 => Err(format!("{master} has no certificates: upgrade the masters")),
         status => Err(format!("{master} returned {status}: {}", answer.excerpt())),
     }
 }

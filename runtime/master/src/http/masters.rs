@@ -55,9 +55,8 @@ pub struct Masters {
     pub masters: Vec<Master>,
     /// The `--masters` flag with which every master must be started from now on.
     pub flag: String,
-    /// The numbers of the masters that were removed. `None` from a leader of an earlier release.
-    #[serde(default)]
-    pub removed: Option<Vec<u32>>,
+    /// The numbers of the masters that were removed.
+    pub removed: Vec<u32>,
     /// Whether `tepui start` sets the leader's `--masters`, so that no operator maintains it.
     #[serde(default)]
     pub flag_is_automatic: bool,
@@ -128,7 +127,7 @@ impl Masters {
             epoch: log.membership().epoch(),
             quorum: log.membership().quorum(),
             flag: format!("--masters={}", Masters::list(node)),
-            removed: Some(log.membership().removed().map(|id| id.0).collect()),
+            removed: log.membership().removed().map(|id| id.0).collect(),
             masters: masters.into_iter().map(one).collect(),
         }
     }

@@ -203,8 +203,7 @@ async fn ask(command: &Command) -> Result<ExitCode, Failure> {
             }
             // Require that the old master is a member, unless this resumes an interrupted
             // 'replace': the new master is already a member, and the old one was removed.
-            let was_removed = known.removed.as_ref().is_none_or(|all| all.contains(old));
-            if !has(&known, new.id) || !was_removed {
+            if !has(&known, new.id) || !known.removed.contains(old) {
                 require(&known, *old)?;
             }
             require_same_address(&known, new)?;

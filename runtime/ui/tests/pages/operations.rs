@@ -3,7 +3,7 @@
 use crate::crawl::check;
 use crate::schedulers::{exchange, hidden};
 use crate::{TestRequest, access, text};
-use serde_json::{Value, json};
+use serde_json::Value;
 use tepui_api::model::{Cluster, Framework, Task, Visible};
 use tepui_api::rights::{Caller, Object, Policy, Verb};
 use tepui_api::sample::{self, Size};
@@ -107,7 +107,7 @@ fn the_list_names_each_scheduler_that_it_leaves_out() {
         .find(|one| one.api == Some(Api::Marathon))
         .unwrap()
         .clone();
-    for name in ["old", "silent"] {
+    for name in ["locked", "silent"] {
         cluster.put_framework(Framework {
             id: name.into(),
             name: name.into(),
@@ -117,12 +117,10 @@ fn the_list_names_each_scheduler_that_it_leaves_out() {
     }
     let reply = |asked: &ServerCall| match &*asked.address {
         "silent:80" => Err(String::from("refused")),
-        "old:80" => Ok(Reply {
-            status: 404,
+        "locked:80" => Ok(Reply {
+            status: 401,
             total: None,
-            body: json!({ "message": "URI not found: /v2/operations" })
-                .to_string()
-                .into(),
+            body: Vec::new(),
         }),
         _ => Ok(sample::reply(&asked.call)),
     };
@@ -131,8 +129,8 @@ fn the_list_names_each_scheduler_that_it_leaves_out() {
     assert_eq!(list["total"], 4);
     assert_eq!(list["items"][0]["framework_id"], *first.id);
     let left_out = list["left_out"].as_array().unwrap().iter();
-    let left_out = Vec::from_iter(left_out.map(|one| &one["may_have_operations"]));
-    assert_eq!(left_out, [false, true]);
+    let left_out = Vec::from_iter(left_out.map(|one| &one["framework_id"]));
+    assert_eq!(left_out, ["locked", "silent"]);
     assert_eq!(get("/tepui/v1/operations/move-5be07a61").status, 200);
     assert_eq!(get("/tepui/v1/operations/other").status, 502);
 }

@@ -114,7 +114,6 @@ pub(super) fn boot_id() -> Result<&'static str, String> {
 /// ran, and to tell an exit code from a signal.
 pub(super) fn write_status(path: &Path, exit: Exit) -> io::Result<()> {
     let fresh = unfinished(path);
-    // Older agents read a number with a sign too.
     let sign = if exit.is_high_code { "+" } else { "" };
     let text = format!("{sign}{}\n", exit.status);
     let mut options = File::options();

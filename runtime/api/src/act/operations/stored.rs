@@ -78,11 +78,7 @@ pub(crate) fn read(context: &Context<'_>, with_backups: bool) -> Result<Vec<Stor
 
 impl Stored {
     fn add(&mut self, replies: &[&Reply]) {
-        self.volumes = match replies[0].status {
-            // Earlier releases lack this route, and keep no volumes.
-            404 => Some(Listed::default()),
-            _ => replies[0].read().ok(),
-        };
+        self.volumes = replies[0].read().ok();
         if let Some(reply) = replies.get(1) {
             self.backups = reply.read().unwrap_or_default();
         }

@@ -131,10 +131,6 @@ impl Users {
 
     /// Adds the users in one reply. Returns the length of the scheduler's whole list.
     fn add(&mut self, source: Source<'_>, reply: &Result<Reply, String>) -> usize {
-        if source.list == List::Submissions && matches!(reply, Ok(reply) if reply.status == 404) {
-            // The scheduler runs a release that has no queue.
-            return 0;
-        }
         let read = |reply: &Reply| Some((reply.total, reply.read::<Listed>().ok()?));
         let Some((total, listed)) = reply.as_ref().ok().and_then(read) else {
             self.incomplete.insert(source.framework.name.to_string());

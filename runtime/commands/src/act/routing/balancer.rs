@@ -284,7 +284,7 @@ fn add(
     }
     let mut of_others = host_alerts(session)?;
     if previous.is_some() {
-        of_others.retain(|alert| !alert.is_of_balancer(name));
+        of_others.retain(|alert| alert.balancer.as_ref() != Some(name));
     }
     service.call(
         session,

@@ -30,7 +30,7 @@ pub(super) struct File {
 }
 
 struct Definition {
-    /// The change, with the definition in the long form, which earlier releases read too.
+    /// The change, with the definition in the long form.
     change: Change,
     expanded: Expanded,
 }

@@ -100,7 +100,7 @@ impl<'c> Changer<'c, '_, '_> {
             has_task: volume.task_id.is_some(),
             absence: is_absent(agent.as_ref()).then(|| state_in_words(agent.as_ref())),
             keep_seconds: expires.then_some(self.listed.keep_seconds),
-            reclaims_early: self.listed.reclaims_early != Some(false),
+            reclaims_early: self.listed.reclaims_early,
         })
     }
 

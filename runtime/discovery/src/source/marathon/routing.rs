@@ -1,5 +1,5 @@
-//! Converts the `routing` that `tepui service` adds to an app for `embed=routes`. Marathon and
-//! earlier releases omit it.
+//! Converts the `routing` that `tepui service` adds to an app for `embed=routes`. Marathon omits
+//! it.
 
 use super::apps::nullable;
 use crate::catalog::{Endpoint, Listener, Publication, Routing, Site, Task, Upstream};
@@ -38,7 +38,7 @@ struct ListedRoute {
     servers: Vec<ListedServer>,
     redirect: Option<String>,
     strip_prefix: bool,
-    /// With `strip_prefix`, the servers are here, where earlier releases do not look.
+    /// With `strip_prefix`, the servers are here instead of in `servers`.
     stripped_servers: Vec<ListedServer>,
 }
 

@@ -1,8 +1,7 @@
 //! Gives the API's format to errors that arise outside its handlers: in the gate, while a body is
 //! read, or while a request is forwarded.
 //!
-//! Those errors are plain text. The commands of earlier releases recognize some of them by that
-//! text, so only a client that asks for JSON gets the other format.
+//! Those errors are plain text. Only a client that asks for JSON gets the other format.
 
 use axum::body::{Body, HttpBody, to_bytes};
 use axum::extract::Request;

@@ -120,8 +120,7 @@ async fn search(mirror: &Mirror, wanted: &SandboxSearch, found: &mut Vec<Sandbox
     }
 }
 
-/// Asks one agent for matching sandboxes. `None` if the agent does not respond, or runs a release
-/// that lacks this endpoint.
+/// Asks one agent for matching sandboxes. `None` if the agent does not respond.
 async fn ask(id: Arc<str>, address: Arc<str>, path: String) -> Option<Vec<Sandbox>> {
     let answer = timeout(
         REQUEST_TIMEOUT,

@@ -29,7 +29,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_millis(3_500);
 /// response counts as not measured.
 const SAMPLE_BYTES_MAX: usize = 4 << 20;
 
-/// Asks only for what [`Statistics`] contains. An older agent ignores the parameter.
+/// Asks only for what [`Statistics`] contains.
 const PATH: &str = "/monitor/statistics?usage=true";
 
 const MIB: f64 = (1 << 20) as f64;

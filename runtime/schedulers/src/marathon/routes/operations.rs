@@ -261,7 +261,7 @@ pub async fn start(call: &Call) -> Answer {
             app.shown()
         ));
     }
-    // A repeated start needs no plan, and gets its answer even if an older node has joined since.
+    // A repeated start needs no plan.
     let reply = if !dry_run && read(call, &id).await?.is_some() {
         ask(call, ProcedureRequest::Start(Arc::new(order))).await?
     } else {

@@ -111,7 +111,7 @@ pub async fn list(call: &Call) -> Answer {
             let (named_deleting, deleting) = pending.partition(|one| one.volume.is_some());
             let listed = Listed {
                 keep_seconds: config.keep_volumes.as_secs(),
-                reclaims_early: Some(config.reclaim != Reclaim::Never),
+                reclaims_early: config.reclaim != Reclaim::Never,
                 keeps_replaced: true,
                 expires_own: false,
                 volumes,

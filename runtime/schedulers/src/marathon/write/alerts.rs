@@ -67,7 +67,7 @@ fn routing_alert(alert: RoutingAlert) -> api::RoutingAlert {
 }
 
 #[test]
-fn a_replaced_volume_is_not_among_the_warnings_that_release_0_3_reads() {
+fn a_replaced_volume_is_a_note_and_not_a_warning() {
     let replaced = DataWarning {
         app: PathId::parse("/db").unwrap(),
         is_critical: false,
