@@ -5,6 +5,7 @@
 use alloc::format;
 use alloc::string::String;
 use serde_json::{Value, json};
+use tepui_documents::is_for_others;
 use tepui_workload::Mount;
 
 const PROVIDER: &str = "tepui";
@@ -45,7 +46,7 @@ pub(crate) fn read(entry: &Value) -> Result<Option<Mount>, String> {
 
 fn only_keys(object: &Value, known: &[&str]) -> Result<(), String> {
     let mut all = object.as_object().into_iter().flatten();
-    let is_known = |key: &str| known.contains(&key) || crate::short::is_for_others(key);
+    let is_known = |key: &str| known.contains(&key) || is_for_others(key);
     match all.find(|(key, value)| !is_known(key) && !value.is_null()) {
         Some((key, _)) => Err(format!("'{key:.40}' is unknown for a named volume")),
         None => Ok(()),

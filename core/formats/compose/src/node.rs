@@ -6,6 +6,7 @@ use crate::remark::{Remark, excerpt};
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::rc::Rc;
+use tepui_documents::is_for_others;
 use tepui_documents::located::MergeTag;
 
 /// One file, as one project reads it.
@@ -170,7 +171,7 @@ impl Node {
     /// The entries that are neither null nor extensions (`x-`).
     pub fn settings(&self) -> Result<Vec<(&str, &Node)>, Remark> {
         let mut entries = self.entries()?;
-        entries.retain(|(key, node)| !key.starts_with("x-") && !node.is_null());
+        entries.retain(|(key, node)| !is_for_others(key) && !node.is_null());
         Ok(entries)
     }
 

@@ -91,11 +91,17 @@ impl Kind {
     }
 }
 
-/// Whether a definition has nothing but a group's named volumes. The reader of definitions has the
-/// same rule.
-fn has_only_volumes(definition: &Value) -> bool {
+/// Whether a key holds a YAML anchor or a setting of another program.
+#[must_use]
+pub fn is_for_others(key: &str) -> bool {
+    key.starts_with("x-")
+}
+
+/// Whether a definition without members is a group, because it has only named volumes.
+#[must_use]
+pub fn has_only_volumes(definition: &Value) -> bool {
     let is_of_group = |key: &String| {
-        matches!(key.as_str(), "id" | "volumes" | "dependencies") || key.starts_with("x-")
+        matches!(key.as_str(), "id" | "volumes" | "dependencies") || is_for_others(key)
     };
     let is_name = |item: &Value| item.as_str().is_some_and(|text| !text.contains(':'));
     let has_volumes = match &definition["volumes"] {
@@ -231,8 +237,7 @@ impl Type {
         if let Some(listed) = kind.keys.iter().find(|listed| listed.name == key) {
             return Some(listed.value_type);
         }
-        // Keys that start with `x-` hold YAML anchors, or the settings of other programs.
-        if key.starts_with("x-") || read_only_keys(self.0).contains(&key) {
+        if is_for_others(key) || read_only_keys(self.0).contains(&key) {
             return Some(Type::ANY);
         }
         None

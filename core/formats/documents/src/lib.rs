@@ -16,7 +16,10 @@ mod unknown_keys;
 mod yaml;
 
 pub use error::SyntaxError;
-pub use keys::{DEFINITION_KINDS, JOB_STATUS_KEYS, Kind, REDUNDANT_APP_KEYS, definition_schema};
+pub use keys::{
+    DEFINITION_KINDS, JOB_STATUS_KEYS, Kind, REDUNDANT_APP_KEYS, definition_schema,
+    has_only_volumes, is_for_others,
+};
 pub use lines::Lines;
 pub use text::{into_text, text};
 pub use unknown_keys::{UnknownKey, find_unknown_keys, unknown_keys};

@@ -91,11 +91,6 @@ pub fn whole_mib(value: &Value) -> Result<u64, InvalidSize> {
     })
 }
 
-/// Whether a key holds a YAML anchor or a setting of another program.
-pub(crate) fn is_for_others(key: &str) -> bool {
-    key.starts_with("x-")
-}
-
 /// Writes a path as in a file: `/volumes(0)/size` becomes `volumes[0].size`.
 #[must_use]
 pub fn key_name(path: &str) -> String {

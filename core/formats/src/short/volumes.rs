@@ -7,6 +7,7 @@ use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
 use serde_json::{Value, json};
+use tepui_documents::is_for_others;
 use tepui_workload::{FileAccess, Mount};
 
 const FORMS: &str = "write {path: /data, size: 1Gi}, {path: /data, volume: data}, \
@@ -134,7 +135,7 @@ fn entries(item: &Value, kind: Kind, earlier: &[Value]) -> Result<Vec<Value>, Mi
     let is_known = |key: &str| key == "path" || key == *source || others.contains(&key);
     if let Some(key) = keys
         .keys()
-        .find(|key| !is_known(key) && !super::is_for_others(key))
+        .find(|key| !is_known(key) && !is_for_others(key))
     {
         let others = others.join(" and ");
         let why = format!("is unknown here: beside path and {source}, an entry can have {others}");
@@ -176,7 +177,7 @@ fn named(item: &Value, kind: Kind) -> Result<Value, Mistake> {
     }
     let is_known = |key: &str| key == "path" || key == "volume" || others.contains(&key);
     let mut all = item.as_object().into_iter().flatten();
-    if let Some((key, _)) = all.find(|(key, _)| !is_known(key) && !super::is_for_others(key)) {
+    if let Some((key, _)) = all.find(|(key, _)| !is_known(key) && !is_for_others(key)) {
         let others = others.join(" and ");
         let why = format!("is unknown here: beside path and volume, an entry can have {others}");
         return Err(Mistake::at(key, why));

@@ -22,7 +22,7 @@ pub fn definition(json: &Value) -> Result<(Change, Hints), Error> {
     if ["apps", "groups", "pods"]
         .iter()
         .any(|key| json.get(key).is_some())
-        || volumes::has_only_volumes(json)
+        || tepui_documents::has_only_volumes(json)
     {
         let context = GroupContext {
             is_complete: true,

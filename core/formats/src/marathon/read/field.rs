@@ -5,7 +5,6 @@
 
 use crate::Hints;
 use crate::marathon::{Error, Mismatch, PROBLEMS_MAX, WrongType};
-use crate::short::is_for_others;
 use alloc::borrow::ToOwned;
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -15,6 +14,7 @@ use core::cell::RefCell;
 use core::time::Duration;
 use serde_json::Value;
 use tepui_core::resources::Scalar;
+use tepui_documents::is_for_others;
 use tepui_services::{PathId, Problem, Ratio};
 use tepui_workload::Container;
 

@@ -6,8 +6,8 @@ use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use serde_json::Value;
 use tepui_core::model::NAMED_VOLUMES_MAX;
+use tepui_documents::is_for_others;
 use tepui_services::{
     App, GroupUpdate, GroupVolume, PathError, PathId, PodVolumeSource, UNSIZED_MIB, VolumeBackup,
 };
@@ -26,22 +26,6 @@ pub struct GroupContext<'a> {
     pub is_complete: bool,
     /// The ids of the cluster's named volumes. If they are unknown, mounts are not checked.
     pub existing: Option<&'a BTreeSet<PathId>>,
-}
-
-/// Whether a definition without members is a group, because it has only named volumes.
-pub(super) fn has_only_volumes(definition: &Value) -> bool {
-    let is_of_group = |key: &String| {
-        matches!(key.as_str(), "id" | "volumes" | "dependencies") || short::is_for_others(key)
-    };
-    let is_name = |item: &Value| item.as_str().is_some_and(|text| !text.contains(':'));
-    let has_volumes = match &definition["volumes"] {
-        // An app can have a single mount instead of a list.
-        Value::Object(keys) => !keys.get("path").is_some_and(Value::is_string),
-        Value::Array(items) => !items.is_empty() && items.iter().all(is_name),
-        _ => false,
-    };
-    let mut entries = definition.as_object().into_iter().flatten();
-    has_volumes && entries.all(|(key, _)| is_of_group(key))
 }
 
 /// Sets the volumes of `group` and its subgroups. All their other fields were read from `json`.
@@ -253,7 +237,7 @@ fn volume(name: &str, json: &Field<'_>, group: &PathId) -> GroupVolume {
                 "is not supported: remove it. To share a volume between groups, define it in a \
                  group that contains both. To bring data in, use `tepui volumes import`",
             ),
-            _ if short::is_for_others(key) => {}
+            _ if is_for_others(key) => {}
             _ => field.invalid("is unknown: a volume can have size and backup"),
         }
     }
