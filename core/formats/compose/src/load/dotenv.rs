@@ -102,7 +102,7 @@ fn name(written: &str) -> Result<&str, &'static str> {
 /// The value at the start of `text`, ready for interpolation, and the text after it.
 fn template(text: &str) -> Result<(String, &str), &'static str> {
     const UNCLOSED: &str = "has no closing quote";
-    let trimmed = text.trim_start_matches([' ', '\t']);
+    let trimmed = text.trim_start_matches([' ', '\t', '\x0b', '\x0c', '\u{85}', '\u{a0}']);
     let Some(quote) = trimmed.chars().next().filter(|c| matches!(c, '"' | '\'')) else {
         let (line, after) = line(trimmed)?;
         let value = line.split_once(" #").map_or(line, |(value, _)| value);

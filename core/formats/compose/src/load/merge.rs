@@ -81,23 +81,27 @@ fn outline(node: &Node) -> String {
 /// that is the last entry, in the position of the first.
 pub(super) fn keep_last_entries(project: &mut Node) {
     for service in project.values_of_mut("services") {
-        let Value::Map(keys) = &mut service.value else {
+        keep_last_of_service(service);
+    }
+}
+
+pub(super) fn keep_last_of_service(service: &mut Node) {
+    let Value::Map(keys) = &mut service.value else {
+        return;
+    };
+    for key in ["volumes", "tmpfs", "secrets", "configs", "env_file"] {
+        let Some(Value::List(items)) = keys.get_mut(key).map(|node| &mut node.value) else {
             continue;
         };
-        for key in ["volumes", "tmpfs", "secrets", "configs", "env_file"] {
-            let Some(Value::List(items)) = keys.get_mut(key).map(|node| &mut node.value) else {
-                continue;
+        let mut positions = BTreeMap::new();
+        for item in std::mem::take(items) {
+            let position = match identity(key, &item) {
+                Some(identity) => *positions.entry(identity).or_insert(items.len()),
+                None => items.len(),
             };
-            let mut positions = BTreeMap::new();
-            for item in std::mem::take(items) {
-                let position = match identity(key, &item) {
-                    Some(identity) => *positions.entry(identity).or_insert(items.len()),
-                    None => items.len(),
-                };
-                match items.get_mut(position) {
-                    Some(earlier) => *earlier = item,
-                    None => items.push(item),
-                }
+            match items.get_mut(position) {
+                Some(earlier) => *earlier = item,
+                None => items.push(item),
             }
         }
     }
@@ -113,7 +117,11 @@ fn identity(key: &str, item: &Node) -> Option<String> {
         "/"
     };
     let target = match (key, short) {
-        ("env_file", _) => return Some(item.path(short.or(field("path"))?)),
+        // Compose compares the spelling, so `./a` after `a` reads that file again.
+        ("env_file", _) => {
+            let written = short.or(field("path"))?;
+            return Some(format!("{}/{written}", item.origin.directory));
+        }
         ("volumes", Some(text)) => text.split(':').nth(1).unwrap_or(text),
         ("volumes", None) => field("target")?,
         ("tmpfs", _) => short?.split(':').next()?,
@@ -122,17 +130,15 @@ fn identity(key: &str, item: &Node) -> Option<String> {
     Some(join(directory, target))
 }
 
-/// Removes the values with `!reset`, and forgets all tags, once they have had their effect.
+/// Removes the keys with `!reset`, and forgets all tags, once they have had their effect.
 pub(super) fn apply_tags(node: &mut Node) {
     node.tag = None;
-    let is_kept = |node: &mut Node| {
-        let is_reset = node.tag == Some(MergeTag::Reset);
-        apply_tags(node);
-        !is_reset
-    };
     match &mut node.value {
-        Value::Map(keys) => keys.retain(|_, node| is_kept(node)),
-        Value::List(items) => items.retain_mut(is_kept),
+        Value::Map(keys) => {
+            keys.retain(|_, node| node.tag != Some(MergeTag::Reset));
+            keys.values_mut().for_each(apply_tags);
+        }
+        Value::List(items) => items.iter_mut().for_each(apply_tags),
         _ => {}
     }
 }
@@ -192,10 +198,7 @@ pub(super) fn normalise(service: &mut Node) -> Result<(), Remark> {
 /// Reads a list of `NAME=VALUE` or `NAME`.
 pub(crate) fn assignments(items: &[Node]) -> Result<BTreeMap<String, Node>, Remark> {
     let mut all = BTreeMap::new();
-    for item in items
-        .iter()
-        .filter(|item| item.tag != Some(MergeTag::Reset))
-    {
+    for item in items {
         let text = item.text()?;
         match text.split_once('=') {
             Some((name, value)) => all.insert(name.into(), item.with(Value::Text(value.into()))),

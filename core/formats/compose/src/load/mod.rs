@@ -17,7 +17,7 @@ use interpolate::interpolate;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use tepui_documents::SyntaxError;
-use tepui_documents::located::{self, Located, Untyped};
+use tepui_documents::located::{self, Located, MergeTag, Untyped};
 
 /// The most files that one project reads, counting each time that one is included.
 const FILES_MAX: usize = 200;
@@ -415,7 +415,9 @@ impl Loader<'_> {
             }
             Untyped::List(items) => {
                 let items = items.into_iter().enumerate();
+                // As in Compose, an item with `!reset` is dropped, and affects no other item.
                 let items = items
+                    .filter(|(_, item)| item.tag != Some(MergeTag::Reset))
                     .map(|(index, item)| self.convert(item, origin, &format!("{key}[{index}]")));
                 Value::List(items.collect::<Result<_, _>>()?)
             }

@@ -129,11 +129,19 @@ impl Loader<'_> {
         let missing = || extends.remark(format!("there is no service {}", excerpt(name)));
         let mut combined = self.extended(base.ok_or_else(missing)?, document, depth + 1)?;
         merge::apply_tags(&mut combined);
+        if other.is_some() {
+            merge::keep_last_of_service(&mut combined);
+        }
+        // The service's own tag concerns earlier files, and not the service that it extends.
+        own.tag = None;
         merge::merge(&["services", name], &mut combined, own);
-        Ok(service.with(combined.value))
+        Ok(Node {
+            tag: service.tag,
+            ..service.with(combined.value)
+        })
     }
 
-    /// The document of the file that `extends` names. It is read once for all services.
+    /// The merged documents of the file that `extends` names. It is read once for all services.
     fn base(&mut self, reference: &Node) -> Result<Rc<Node>, Remark> {
         let variables = &reference.origin.variables;
         // An included project has its own variables, which give the file other values.
@@ -144,10 +152,17 @@ impl Loader<'_> {
         }
         let (path, text) = self.follow(reference)?;
         let documents = self.documents(&path, &text, &join(&path, ".."), variables)?;
-        let first = documents.into_iter().next();
-        let first = Rc::new(first.ok_or_else(|| reference.remark("has no services"))?);
-        self.bases.insert(path, Rc::clone(&first));
-        Ok(first)
+        let mut documents = documents.into_iter();
+        let first = documents.next();
+        let mut merged = first.ok_or_else(|| reference.remark("has no services"))?;
+        for document in documents {
+            self.budget.spend_on(&merged)?;
+            merge::apply_tags(&mut merged);
+            merge::merge(&[], &mut merged, document);
+        }
+        let merged = Rc::new(merged);
+        self.bases.insert(path, Rc::clone(&merged));
+        Ok(merged)
     }
 }
 

@@ -209,3 +209,49 @@ fn many_services_can_extend_one_file() {
     let project = read(&[("compose.yaml", &text), ("base.yaml", &web("tty: true"))]).unwrap();
     assert_eq!((project.services.len(), project.files.len()), (250, 2));
 }
+
+#[test]
+fn another_spelling_reads_a_file_of_variables_again() {
+    let project = read(&[
+        ("compose.yaml", &web("env_file: [first, second]")),
+        ("compose.override.yaml", &web("env_file: ./first")),
+        ("first", "FROM=\u{a0}first"),
+        ("second", "FROM=second"),
+    ]);
+    assert_eq!(app(&project.unwrap(), "web")["sealedEnv"]["FROM"], "first");
+}
+
+#[test]
+fn an_item_with_reset_affects_no_other_item() {
+    let first = web("volumes: [live:/data, !reset scratch:/data]") + "volumes: {live: , scratch: }";
+    let project = read(&[("compose.yaml", &first)]).unwrap();
+    assert_eq!(app(&project, "web")["volumes"][0]["volume"], "live");
+    let second = web("volumes: [scratch:/data, !reset live:/data]");
+    let project = read(&[("compose.yaml", &first), ("compose.override.yaml", &second)]).unwrap();
+    assert_eq!(app(&project, "web")["volumes"][0]["volume"], "scratch");
+}
+
+#[test]
+fn a_service_extends_all_of_another_file_and_can_replace_an_earlier_service() {
+    let base = "\
+services:
+  inner: {image: base, volumes: [live:/data]}
+  outer: {extends: inner, volumes: [scratch:/data], user: root}
+---
+services:
+  outer: {user: app, read_only: true}";
+    let first = web("tty: true") + "volumes: {live: , scratch: }";
+    let second = "\
+services:
+  web: !override {extends: {file: base.yaml, service: outer}, volumes: [live:/data]}";
+    let project = read(&[
+        ("compose.yaml", &first),
+        ("compose.override.yaml", second),
+        ("base.yaml", base),
+    ])
+    .unwrap();
+    let web = app(&project, "web");
+    let found = json!([web["image"], web["user"], web["readOnly"], web["tty"]]);
+    assert_eq!(found, json!(["base", "app", true, null]));
+    assert_eq!(web["volumes"], json!([{"volume": "live", "path": "/data"}]));
+}
