@@ -81,6 +81,14 @@ impl Node {
         keys.get(key).filter(|node| !node.is_null())
     }
 
+    /// The entry `name` of the map under `key`, even if it has no settings.
+    pub fn declared(&self, key: &str, name: &str) -> Option<&Node> {
+        match &self.get(key)?.value {
+            Value::Map(entries) => entries.get(name),
+            _ => None,
+        }
+    }
+
     /// The values of the map under `key`.
     pub fn values_of_mut(&mut self, key: &str) -> Vec<&mut Node> {
         let Value::Map(keys) = &mut self.value else {

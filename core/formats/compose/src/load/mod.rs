@@ -27,6 +27,8 @@ const PROJECT_NAME: &str = "COMPOSE_PROJECT_NAME";
 pub(crate) struct Model {
     /// The id of the project's group.
     pub id: String,
+    /// The project's name as it was given, with which Docker's own names begin.
+    name: String,
     /// False if the name comes from the directory.
     pub has_own_name: bool,
     /// The whole project, with the services of all profiles.
@@ -36,6 +38,19 @@ pub(crate) struct Model {
     pub files: Vec<String>,
     pub usage: Usage,
     pub notes: Vec<Remark>,
+}
+
+impl Model {
+    /// The name in Docker of a top-level volume or network. Keys with the same one are the same.
+    pub fn docker_name(&self, key: &str, resource: &Node) -> Result<String, Remark> {
+        let external = resource.get("external").filter(|node| !node.is_unset());
+        let older = external.map_or(Ok(None), |node| node.text_of("name"))?;
+        Ok(match resource.text_of("name")?.or(older) {
+            Some(name) => name.into(),
+            None if external.is_some() => key.into(),
+            None => format!("{}_{key}", self.name),
+        })
+    }
 }
 
 /// The variables that the files have asked for.
@@ -125,7 +140,7 @@ pub(crate) fn load(path: &str, scope: &Scope<'_>, options: &Options) -> Result<M
     if label.is_empty() {
         return Err(loader.about(path, &"the project needs a name: add `--project NAME`"));
     }
-    variables.insert(PROJECT_NAME.into(), name.into());
+    variables.insert(PROJECT_NAME.into(), name.as_str().into());
     let listed = variables
         .get("COMPOSE_PROFILES")
         .map_or("", |listed| &**listed)
@@ -139,6 +154,7 @@ pub(crate) fn load(path: &str, scope: &Scope<'_>, options: &Options) -> Result<M
     loader.files.retain(|file| seen.insert(file.clone()));
     Ok(Model {
         id: format!("/{label}"),
+        name,
         has_own_name,
         root,
         profiles,

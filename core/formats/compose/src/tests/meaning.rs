@@ -255,3 +255,61 @@ services:
     assert_eq!(found, json!(["base", "app", true, null]));
     assert_eq!(web["volumes"], json!([{"volume": "live", "path": "/data"}]));
 }
+
+#[test]
+fn services_are_separate_if_their_networks_differ_in_docker() {
+    let is_separate = |own: &str, networks: &str| {
+        let text = web(own) + "  db: {image: db, networks: [back]}\nnetworks: " + networks;
+        let project = read(&[("compose.yaml", &text)]).unwrap();
+        !app(&project, "db")["segments"].is_null()
+    };
+    assert!(!is_separate("", "{back: {name: shop_default}}"));
+    for networks in [
+        "{front: , back: {name: shop_front}}",
+        "{front: {external: true}, back: {name: front}}",
+        "{front: {external: {name: all}}, back: {external: {name: all}}}",
+    ] {
+        assert!(!is_separate("networks: [front]", networks), "{networks}");
+    }
+    assert!(is_separate(
+        "networks: [front]",
+        "{front: , back: {name: front}}"
+    ));
+    assert!(is_separate(
+        "network_mode: bridge",
+        "{back: {name: shop_default}}"
+    ));
+}
+
+#[test]
+fn a_misspelt_network_or_optional_dependency_is_refused() {
+    for (lines, why) in [
+        ("networks: [frnt]", "networks have no frnt"),
+        ("networks: {default: {alias: [a]}}", "Did you mean aliases?"),
+        (
+            "networks: [default]\nnetwork_mode: bridge",
+            "cannot be combined",
+        ),
+        (
+            "depends_on: {a: {required: false}}",
+            "there is no service a",
+        ),
+    ] {
+        let refusal = read(&[("compose.yaml", &web(lines))]).unwrap_err();
+        assert!(refusal.contains(why), "{refusal}");
+    }
+}
+
+#[test]
+fn volumes_are_neither_joined_nor_split() {
+    let with = |volumes: &str| {
+        let text = web("volumes: [one:/a, two:/b]") + "volumes: " + volumes;
+        read(&[("compose.yaml", &text)])
+    };
+    let joined = with("{one: , two: {name: one}}").unwrap_err();
+    assert!(joined.contains("would share the volume one"), "{joined}");
+    let split = with("{one: , two: {name: shop_one}}").unwrap_err();
+    assert!(split.contains("is one volume with one"), "{split}");
+    let same = with("{one: {name: all}, two: {name: all}}").unwrap();
+    assert_eq!(same.group["volumes"], json!({ "all": {} }));
+}

@@ -2,10 +2,26 @@
 
 use super::keys::ignore;
 use super::{Context, Draft};
-use crate::node::Node;
+use crate::node::{Node, Value};
 use crate::remark::{Remark, excerpt};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
+
+/// The segment for Docker's own bridge, which is separate from the project's networks.
+const BRIDGE: &str = "network_mode.bridge";
+
+/// The settings of a service on one of its networks.
+const JOIN_KEYS: [&str; 9] = [
+    "aliases",
+    "driver_opts",
+    "gw_priority",
+    "interface_name",
+    "ipv4_address",
+    "ipv6_address",
+    "link_local_ips",
+    "mac_address",
+    "priority",
+];
 
 /// `text` as one part of an id: lower-case letters and digits, with hyphens between them.
 pub(crate) fn label(text: &str) -> String {
@@ -94,12 +110,16 @@ fn separate(drafts: &mut [Draft], memberships: &[Vec<String>], cx: &Context<'_>)
     }
 }
 
-/// The segment of each network that has a `name`. Keys with the same name are one network.
+/// The segment of each network, by its key. Keys with the same name in Docker are one network.
 fn segment_names(cx: &Context<'_>) -> BTreeMap<String, String> {
+    let root = &cx.model.root;
+    let undeclared = root.with(Value::Null);
+    let mut networks = BTreeMap::from([("default", &undeclared)]);
+    networks.extend(root.entries_of("networks").unwrap_or_default());
     let mut first_keys = BTreeMap::new();
     let mut segments = BTreeMap::new();
-    for (key, network) in cx.model.root.entries_of("networks").unwrap_or_default() {
-        if let Ok(Some(name)) = network.text_of("name") {
+    for (key, network) in networks {
+        if let Ok(name) = cx.model.docker_name(key, network) {
             let first = *first_keys.entry(name).or_insert(key);
             segments.insert(key.to_owned(), first.to_owned());
         }
@@ -156,10 +176,13 @@ fn aliases(
 
 /// Checks a service's networks, and returns their names.
 fn networks(draft: &Draft, cx: &mut Context<'_>) -> Result<Vec<String>, Remark> {
+    let listed = draft.node.entries_of("networks")?;
     if let Some(mode) = draft.node.get("network_mode") {
         match mode.text()? {
-            "" | "bridge" | "default" => {
-                ignore(mode, "the service joins the project's network", cx);
+            "" => {}
+            "bridge" | "default" if listed.is_empty() => return Ok(vec![BRIDGE.into()]),
+            "bridge" | "default" => {
+                return Err(mode.remark("cannot be combined with networks: remove one of them"));
             }
             _ if draft.native("networks").is_some() => {}
             "host" => {
@@ -183,7 +206,14 @@ fn networks(draft: &Draft, cx: &mut Context<'_>) -> Result<Vec<String>, Remark> 
         }
     }
     let mut names = Vec::new();
-    for (name, joined) in draft.node.entries_of("networks")? {
+    for (name, joined) in listed {
+        if name != "default" && cx.model.root.declared("networks", name).is_none() {
+            return Err(joined.remark(format!(
+                "the top-level networks have no {}. Add it there, or correct the name",
+                excerpt(name)
+            )));
+        }
+        joined.only_keys(&JOIN_KEYS)?;
         for (key, node) in joined.settings()? {
             match key {
                 "aliases" => {}

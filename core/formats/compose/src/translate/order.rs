@@ -178,7 +178,7 @@ fn dependencies(
         }
         let is_required = edge.flag_of("required")?.unwrap_or(true);
         let Some(&position) = all.indices.get(name) else {
-            if !is_required {
+            if !is_required && cx.model.root.declared("services", name).is_some() {
                 continue;
             }
             return Err(edge.remark(format!(

@@ -8,7 +8,7 @@ pub(super) use writers::stops_first;
 use super::mounts::{self, Granted};
 use super::{Context, Draft, extension, label};
 use crate::files::{below, join};
-use crate::node::{self, Node};
+use crate::node::Node;
 use crate::options::MountUse;
 use crate::project::{Mount, Source};
 use crate::remark::{Remark, excerpt, quoted};
@@ -24,6 +24,8 @@ struct Storage {
     volumes: Map<String, Value>,
     /// What each of them stands for, with its first mount.
     sources: BTreeMap<String, (Source, Node)>,
+    /// The name in the group of each top-level volume, by its name in Docker.
+    names: BTreeMap<String, String>,
     /// The paths that some service mounts without `ro`.
     written: BTreeSet<String>,
 }
@@ -111,8 +113,8 @@ impl Storage {
             }
             Source::Anonymous => label(&format!("{} {}", draft.id, mount.target)),
             Source::Volume(key) => {
-                let (name, given) = self.declare(key, node, cx)?;
-                source = Source::Volume(given);
+                let (name, in_docker) = self.declare(key, node, cx)?;
+                source = Source::Volume(in_docker);
                 name
             }
             Source::Path(path) => {
@@ -173,11 +175,7 @@ impl Storage {
         mount: &Node,
         cx: &mut Context<'_>,
     ) -> Result<(String, String), Remark> {
-        // `Node::get` would miss a volume without settings.
-        let declared = match cx.model.root.get("volumes").map(|all| &all.value) {
-            Some(node::Value::Map(all)) => all.get(key),
-            _ => None,
-        };
+        let declared = cx.model.root.declared("volumes", key);
         let volume = declared.ok_or_else(|| {
             mount.remark(format!(
                 "the top-level volumes have no {}. Add it there, or begin a path with ./",
@@ -231,9 +229,18 @@ impl Storage {
             );
             cx.note(node, why);
         }
+        let in_docker = cx.model.docker_name(key, volume)?;
+        let known = self.names.entry(in_docker.clone()).or_insert(name.clone());
+        if *known != name {
+            return Err(mount.remark(format!(
+                "is one volume with {} in Docker, but would be another one here. Mount it by \
+                 the same key everywhere",
+                excerpt(known)
+            )));
+        }
         self.volumes
             .insert(name.clone(), extension::of_volume(volume)?);
-        Ok((name, given.into()))
+        Ok((name, in_docker))
     }
 
     /// Refuses a path inside one that has become a volume, because they would share no files.
