@@ -6,6 +6,9 @@ use crate::remark::Remark;
 
 const BYTES_MAX: usize = 32 << 20;
 
+/// The longest name of a project, a service or a network. Names are copied without paying.
+pub(crate) const NAME_BYTES_MAX: usize = 255;
+
 /// What a value or a variable costs besides its text.
 pub(crate) const VALUE_BYTES: usize = 64;
 

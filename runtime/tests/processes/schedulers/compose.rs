@@ -57,8 +57,66 @@ fn a_project_that_expands_is_refused_in_little_memory_and_time() {
             "`include`",
         ),
     ];
+    assert_refused(&site, &cases);
+}
+
+#[test]
+fn a_project_that_repeats_a_name_or_a_word_is_refused_in_little_memory_and_time() {
+    let (site, _scheduler) = cluster(0);
+    let large = doubling_variables();
+    let words = format!("A={}", "a ".repeat(450_000));
+    let escaped = large.replace("0123456789abcdef", &"\x01".repeat(16));
+    let list = |count: usize, start: &str, end: &str| {
+        String::from_iter((0..count).map(|index| format!("{start}{index}{end},")))
+    };
+    let thirty = |keys: &str| {
+        format!(
+            "services: {{{}}}",
+            list(30, "s", &format!(": {{image: a, {keys}}}"))
+        )
+    };
+    let long = "a".repeat(400_000);
+    let secrets = list(3_000, "{source: a, mode: 0400, target: t", "}");
+    let secrets = format!("{WEB}    secrets: [{secrets}]\n");
+    let owners = format!("{secrets}    user: $A15\nsecrets: {{a: {{content: a}}}}");
+    let project = secrets.replace("name: p", "name: $A15") + "secrets: {a: {external: true}}";
+    let volumes = list(5_000, "/", "");
+    let service = format!("services:\n  ? {long}\n  : {{image: a, volumes: [{volumes}]}}");
+    let network = services("networks: [z]").replacen("[z]", "[default]", 1);
+    let network =
+        format!("{network}networks:\n  z: {{name: n}}\n  ? {long}{long}\n  : {{name: n}}");
+    let upload = format!("{WEB}    volumes: [./files:/x:ro]\n");
+    let deep = format!("{upload}    tmpfs: /x{}", "/a".repeat(200_000));
+    let points = format!("{upload}    tmpfs: [{}]", list(20_000, "/", ""));
+    let cases = [
+        (thirty("command: $A"), &words, "32 MiB"),
+        (thirty("command: [$A16]"), &escaped, "1 MiB"),
+        (owners, &large, "32 MiB"),
+        (project, &large, "255 bytes"),
+        (service, &large, "255 bytes"),
+        (network, &large, "255 bytes"),
+        (deep, &large, "32 MiB"),
+        (points, &large, "32 MiB"),
+        (
+            WEB.to_owned() + &"--- {}\n".repeat(300),
+            &large,
+            "200 documents",
+        ),
+        (
+            WEB.to_owned() + &"...\n{}\n".repeat(300),
+            &large,
+            "200 documents",
+        ),
+    ];
+    assert_refused(&site, &cases);
+}
+
+/// Each case has a Compose file, its `.env`, and the limit that its refusal must name.
+fn assert_refused(site: &Cluster, cases: &[(String, &String, &str)]) {
     for (index, (text, variables, limit)) in cases.iter().enumerate() {
         let directory = tempfile::tempdir().unwrap();
+        std::fs::create_dir(directory.path().join("files")).unwrap();
+        std::fs::write(directory.path().join("files/one"), "").unwrap();
         std::fs::write(directory.path().join("compose.yaml"), text).unwrap();
         std::fs::write(directory.path().join(".env"), variables).unwrap();
         // The limit on CPU time leaves room for a build without optimisations.

@@ -8,7 +8,7 @@ mod references;
 pub(crate) use interpolate::Variables;
 pub(crate) use merge::assignments;
 
-use crate::budget::{self, Budget, MAP_BYTES};
+use crate::budget::{self, Budget, MAP_BYTES, NAME_BYTES_MAX};
 use crate::files::{FileKind, Scope, join};
 use crate::node::{Node, Origin, Value};
 use crate::options::Options;
@@ -139,6 +139,10 @@ pub(crate) fn load(path: &str, scope: &Scope<'_>, options: &Options) -> Result<M
     let label = crate::translate::label(&name);
     if label.is_empty() {
         return Err(loader.about(path, &"the project needs a name: add `--project NAME`"));
+    }
+    if name.len() > NAME_BYTES_MAX {
+        let why = format!("the project's name must have at most {NAME_BYTES_MAX} bytes");
+        return Err(loader.about(path, &why));
     }
     variables.insert(PROJECT_NAME.into(), name.as_str().into());
     let listed = variables
@@ -326,8 +330,13 @@ impl Loader<'_> {
 
     fn parse(&self, path: &str, text: &str) -> Result<Vec<Located>, Remark> {
         // Each document is merged into all earlier ones. Counting them needs no parser.
-        let starts = text.lines().filter(|line| line.trim_end() == "---");
-        if starts.count() > FILES_MAX {
+        let count = |marker: &str| {
+            let first_words = text
+                .lines()
+                .filter_map(|line| line.split([' ', '\t']).next());
+            first_words.filter(|word| *word == marker).count()
+        };
+        if count("---").max(count("...")) > FILES_MAX {
             let why = format!("has more than {FILES_MAX} documents. Combine some of them");
             return Err(self.about(path, &why));
         }

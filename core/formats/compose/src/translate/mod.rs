@@ -17,7 +17,7 @@ mod storage;
 
 pub(crate) use names::label;
 
-use crate::budget::Budget;
+use crate::budget::{Budget, NAME_BYTES_MAX};
 use crate::files::Scope;
 use crate::load::{Model, Usage};
 use crate::node::Node;
@@ -28,6 +28,9 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 const SERVICES_MAX: usize = 500;
+
+/// The most bytes in the group's JSON. Escapes make a valid group up to six times as large.
+const JSON_BYTES_MAX: usize = 8 << 20;
 
 /// What an entry of a service costs if it is looked for on the disk, or among all services.
 const LOOKUP_BYTES: usize = 4 << 10;
@@ -191,6 +194,7 @@ pub(crate) fn translate(
     let mut group = json!({ "id": model.id, "apps": apps, "volumes": volumes });
     let extended = extension::apply_to_group(&mut group, &model.root);
     cx.check(extended);
+    check_size(&group, cx);
     Project {
         group,
         has_own_name: model.has_own_name,
@@ -204,10 +208,24 @@ pub(crate) fn translate(
     }
 }
 
+/// Refuses a group that no scheduler would accept, before it is printed or copied.
+fn check_size(group: &Value, cx: &mut Context<'_>) {
+    let mut buffer = vec![0; JSON_BYTES_MAX];
+    if cx.refusals.is_empty() && serde_json::to_writer(buffer.as_mut_slice(), group).is_err() {
+        let refusal = cx.whole().remark(
+            "is too large: a group can have 1 MiB with its variables and files. Copy large files \
+             into the image with `build`, or split the project",
+        );
+        cx.refusals.push(refusal);
+    }
+}
+
 /// Pays for the work that a service's own keys cause.
 fn pay_for(draft: &Draft, cx: &mut Context<'_>) -> Result<(), Remark> {
     cx.budget.spend_on(&draft.node)?;
-    for key in ["volumes", "secrets", "configs", "env_file", "links"] {
+    for key in [
+        "volumes", "secrets", "configs", "env_file", "links", "tmpfs",
+    ] {
         // A value of another type is refused where it is read.
         let count = draft.node.items_of(key).unwrap_or_default().len();
         cx.budget.spend(count * LOOKUP_BYTES, &draft.node)?;
@@ -237,6 +255,12 @@ fn drafts(cx: &mut Context<'_>) -> Result<Vec<Draft>, Remark> {
         return Err(cx
             .whole()
             .remark(format!("must have at most {SERVICES_MAX} entries")));
+    }
+    for (name, node) in services.iter().chain(&model.root.entries_of("networks")?) {
+        if name.len() > NAME_BYTES_MAX {
+            let why = format!("must have a name of at most {NAME_BYTES_MAX} bytes");
+            return Err(node.remark(why));
+        }
     }
     let mut drafts = Vec::new();
     for (name, node) in services {

@@ -169,11 +169,12 @@ pub(super) fn granted(
         .map(mode)
         .transpose()?
         .map(|mode| mode & 0o777);
-    let chosen_owner = owner(item, chosen_mode, draft, cx)?;
     let source = cx.model.root.get(kind).and_then(|all| all.get(name));
     let source = source
         .ok_or_else(|| item.remark(format!("the top-level {kind} have no {}", excerpt(name))))?;
     cx.budget.spend_on(source)?;
+    let chosen_owner = owner(item, chosen_mode, draft, cx)?;
+    cx.budget.spend(chosen_owner.len(), item)?;
     source.only_keys(&[
         "file",
         "content",

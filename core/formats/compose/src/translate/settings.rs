@@ -2,6 +2,7 @@
 
 use super::keys::ignore;
 use super::{Context, Draft};
+use crate::budget::VALUE_BYTES;
 use crate::node::Node;
 use crate::remark::{Remark, excerpt};
 use serde_json::json;
@@ -118,6 +119,9 @@ fn words(node: &Node, cx: &mut Context<'_>) -> Result<Vec<String>, Remark> {
 
 /// Splits a line as Compose does: with a shell's quotes, but without its operators.
 fn split(line: &str, node: &Node, cx: &mut Context<'_>) -> Result<Vec<String>, Remark> {
+    cx.budget.check()?;
+    let blanks = line.bytes().filter(u8::is_ascii_whitespace).count();
+    cx.budget.spend(blanks * VALUE_BYTES, node)?;
     let invalid = || node.remark("has a quote or a backslash without its end");
     let mut words = Vec::new();
     let mut word: Option<String> = None;

@@ -7,6 +7,7 @@ pub(super) use writers::stops_first;
 
 use super::mounts::{self, Granted};
 use super::{Context, Draft, extension, label};
+use crate::budget::VALUE_BYTES;
 use crate::files::{below, join};
 use crate::node::Node;
 use crate::options::MountUse;
@@ -67,7 +68,8 @@ pub(super) fn apply(drafts: &mut [Draft], cx: &mut Context<'_>) -> Value {
         }
         let granted = add_granted(draft, &mut uploads, cx);
         cx.check(granted);
-        finish(draft, uploads);
+        let finished = finish(draft, uploads, cx);
+        cx.check(finished);
     }
     storage.check_nesting(cx);
     for choice in &cx.options.mounts {
@@ -321,7 +323,7 @@ fn add_granted(
 }
 
 /// Writes the uploads, with a mount point for each mount inside an uploaded directory.
-fn finish(draft: &mut Draft, uploads: Uploads) {
+fn finish(draft: &mut Draft, uploads: Uploads, cx: &mut Context<'_>) -> Result<(), Remark> {
     let mut points = Vec::new();
     for mount in draft.app["volumes"].as_array().into_iter().flatten() {
         points.extend(
@@ -348,7 +350,9 @@ fn finish(draft: &mut Draft, uploads: Uploads) {
                 let Some(inner) = below(&target, path).filter(|rest| !rest.is_empty()) else {
                     continue;
                 };
+                cx.budget.spend(VALUE_BYTES + inner.len(), &node)?;
                 for (end, _) in inner.match_indices('/') {
+                    cx.budget.spend(VALUE_BYTES + end, &node)?;
                     entries
                         .entry(inner[..end].into())
                         .or_insert(Entry::Directory);
@@ -368,4 +372,5 @@ fn finish(draft: &mut Draft, uploads: Uploads) {
             .origins
             .insert("/container/volumes".into(), origin.remark(""));
     }
+    Ok(())
 }
