@@ -313,3 +313,20 @@ fn volumes_are_neither_joined_nor_split() {
     let same = with("{one: {name: all}, two: {name: all}}").unwrap();
     assert_eq!(same.group["volumes"], json!({ "all": {} }));
 }
+
+#[test]
+fn the_run_that_separates_running_services_says_so() {
+    let tree = |lines: &str| {
+        let text = web(lines) + "  db: {image: db}\nnetworks: {front: }";
+        Tree::of(&[("compose.yaml", &text)])
+    };
+    let (connected, separate) = (tree(""), tree("networks: [front]"));
+    let options = Options::default();
+    let first = translate(&connected, &options, &Deployed::default()).unwrap();
+    let second = translate(&separate, &options, &deployed(&first, &connected)).unwrap();
+    assert!(second.changes[0].text.contains("stop reaching each other"));
+    for running in [deployed(&second, &separate), Deployed::default()] {
+        let project = translate(&separate, &options, &running).unwrap();
+        assert!(project.changes.is_empty());
+    }
+}

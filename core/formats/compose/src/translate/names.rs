@@ -87,7 +87,7 @@ pub(super) fn apply(drafts: &mut [Draft], cx: &mut Context<'_>) {
 }
 
 /// Gives each service its networks as segments, unless every two services share a network.
-fn separate(drafts: &mut [Draft], memberships: &[Vec<String>], cx: &Context<'_>) {
+fn separate(drafts: &mut [Draft], memberships: &[Vec<String>], cx: &mut Context<'_>) {
     let segment_names = segment_names(cx);
     let mut members = Vec::new();
     for (index, draft) in drafts.iter().enumerate() {
@@ -102,6 +102,17 @@ fn separate(drafts: &mut [Draft], memberships: &[Vec<String>], cx: &Context<'_>)
     let is_separate = |one: &&BTreeSet<String>| distinct.iter().any(|other| one.is_disjoint(other));
     if !distinct.iter().any(is_separate) {
         return;
+    }
+    let is_connected = |(index, _): &(usize, _)| {
+        let running = cx.running(&drafts[*index]);
+        running.is_some_and(|app| app["segments"].is_null())
+    };
+    if members.iter().any(is_connected) {
+        let change = cx.model.root.get("networks").unwrap_or(cx.whole()).remark(
+            "services without a common network will stop reaching each other, as in Compose. This \
+             change replaces their tasks. Give services that must connect a common network",
+        );
+        cx.changes.push(change);
     }
     for (index, segments) in members {
         let draft = &mut drafts[index];
