@@ -472,6 +472,7 @@ pub fn without_program(job: &Job) -> Job {
         container: _,
         network: _,
         network_group: _,
+        segments: _,
         constraints,
         cpus,
         mem,

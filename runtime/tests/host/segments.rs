@@ -82,11 +82,30 @@ fn separate(mesh: &mut Mesh) {
         assert_eq!(client.resolve("db", TIMEOUT).unwrap(), None);
     }
 
+    a_job_reaches_only_its_segment(mesh, near.address, db.address);
+
     // A launch waits until the next agent has written its table, with the recovered segments.
     mesh.cluster.hosts[0].restart_part("agent");
     mesh.deploy(&[app(mesh, "/shop/late", 0, &["data"])]);
     until_connects(&only(mesh, "/shop/late"), service);
     is_separate();
+}
+
+fn a_job_reaches_only_its_segment(mesh: &Mesh, inside: Ipv4Addr, outside: Ipv4Addr) {
+    let connect = |to| format!("bash -c ': </dev/tcp/{to}/{PORT}'");
+    let job = json!({
+        "name": "probe", "schedule": "R1//PT1H", "cpus": 0.05, "mem": 32,
+        "networkGroup": "/shop", "segments": ["a-front"],
+        "command": format!("{} && ! {}", connect(inside), connect(outside)),
+    });
+    let operator = mesh.cluster.operator();
+    let cron = mesh.cluster.cron();
+    let created = operator.post(cron, "/v1/scheduler/iso8601", &job);
+    assert!((200..300).contains(&created.status), "{}", created.text());
+    until("the job has succeeded", || {
+        let jobs = operator.get(cron, "/v1/scheduler/jobs").json();
+        (jobs[0]["successCount"] == 1).then_some(())
+    });
 }
 
 #[test]

@@ -67,6 +67,8 @@ pub(crate) fn of_job(job: &Job) -> Option<String> {
         retries: _, retry_delay: _, time_limit: _, catch_up: _, on_lost: _, disabled: _,
         concurrent: _, is_async: _, soft_error: _, high_priority: _, revocable: _, on_preempted: _,
         conventions: _,
+        // The hint about `networkGroup` covers this.
+        segments: _,
     } = job;
     let keys = [
         ("executor", !executor.is_empty()),

@@ -86,6 +86,7 @@ pub fn definition(job: &Job, default_user: &str) -> Value {
         container: _,
         network: _,
         network_group: _,
+        segments: _,
         constraints: _,
         cpus: _,
         mem: _,
@@ -180,6 +181,9 @@ fn task(job: &Job, default_user: &str) -> Value {
     }
     if let Some(group) = &job.network_group {
         shown["networkGroup"] = json!(group);
+    }
+    if !job.segments.is_empty() {
+        shown["segments"] = json!(job.segments);
     }
     // Chronos has neither of these keys, and some clients fail on unknown ones.
     if job.gpus > 0 {

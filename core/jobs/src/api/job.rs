@@ -279,6 +279,9 @@ pub struct Job {
     /// and otherwise means Docker's conventions.
     #[serde(default)]
     pub conventions: Option<Conventions>,
+    /// The segments within `network_group`. Without any, runs reach the whole top-level group.
+    #[serde(default)]
+    pub segments: Segments,
 }
 
 impl Job {
@@ -331,6 +334,7 @@ impl Job {
             revocable: false,
             on_preempted: OnPreempted::default(),
             conventions: None,
+            segments: Segments::default(),
         }
     }
 
@@ -468,6 +472,19 @@ impl Job {
             );
             return Some(("network", why));
         }
+        if !self.segments.is_empty() && self.network_group.is_none() {
+            return Some(("segments", "it requires networkGroup".into()));
+        }
+        let names = &self.segments.0;
+        if names.len() > Segments::COUNT_MAX || !names.iter().all(|name| Segments::is_name(name)) {
+            let why = format!(
+                "use at most {} names, each of 1 to {} letters, digits, hyphens, underscores and \
+                 dots",
+                Segments::COUNT_MAX,
+                Segments::NAME_BYTES_MAX
+            );
+            return Some(("segments", why));
+        }
         let join = self.join()?;
         let container = self.container.as_ref();
         first_problem([
@@ -494,7 +511,7 @@ impl Job {
     pub(crate) fn join(&self) -> Option<Join> {
         Some(Join {
             group: self.network_group.clone()?,
-            segments: Segments::default(),
+            segments: self.segments.clone(),
             version: None,
         })
     }

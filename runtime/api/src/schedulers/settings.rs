@@ -162,6 +162,7 @@ pub(crate) fn of_job(job: &Value) -> Vec<Setting> {
         ("image", word(&job["container"]["image"])),
         ("needs", joined(amounts, ", ")),
         ("network group", word(&job["networkGroup"])),
+        ("segments", each(&job["segments"], word)),
         ("retries", word(&job["retries"])),
         ("constraints", each(&job["constraints"], constraint)),
         ("secrets", secrets(job)),

@@ -7,6 +7,7 @@ use crate::rights::may_launch;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use tepui_core::access::{Action, Object, one_off};
+use tepui_core::wire;
 use tepui_jobs::{Error, Job, JobName, Jobs, Request, Trigger};
 use tepui_process::access::{Caller, Need};
 
@@ -92,9 +93,16 @@ impl Api {
             .map_err(|refusal| forbidden(refusal.message))
     }
 
-    /// Checks that the caller may define what this job runs.
+    /// Checks that the caller may define what this job runs, and that all nodes would enforce it.
     pub(super) fn check_job(&self, job: &Job) -> Result<(), Refusal> {
         self.require(Action::UpdateJobs, &job.name)?;
+        if !job.segments.is_empty() && self.instance.status().has_nodes_before(wire::OF_0_4 + 1) {
+            return Err(Refusal::from(format!(
+                "job {} cannot have segments while a node of release 0.4.0 would ignore them. \
+                 Upgrade all masters, agents and instances of `tepui cron` first",
+                job.name
+            )));
+        }
         if self.caller.rights().is_admin() {
             return Ok(());
         }

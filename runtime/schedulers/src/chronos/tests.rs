@@ -24,6 +24,10 @@ impl Client {
     }
 
     fn router_with(directives: &Directives) -> Router {
+        Client::router_beside(directives, None)
+    }
+
+    fn router_beside(directives: &Directives, oldest_version: Option<u16>) -> Router {
         let now = Now {
             mono: Time::ZERO,
             wall: changes::now(),
@@ -33,7 +37,7 @@ impl Client {
         let mut jobs = Jobs::restore(&config, now, 1, rng, &Entries::new()).unwrap();
         jobs.on_directives(now, directives, &mut Step::default());
         start(
-            &crate::instance::alone("here:4400", jobs),
+            &crate::instance::alone_with_version("here:4400", jobs, oldest_version),
             Settings::default(),
         )
     }
@@ -534,6 +538,23 @@ async fn a_network_group_requires_the_permission_for_its_whole_top_level_group()
             .await;
         assert_eq!(status, wanted, "{apps} {group}: {text}");
         assert_eq!(text.contains("networkGroup"), wanted == 403, "{text}");
+    }
+}
+
+#[tokio::test]
+async fn segments_are_refused_while_a_node_would_ignore_them() {
+    use tepui_core::wire;
+    let job = json!({
+        "name": "a", "manual": true, "command": "x", "networkGroup": "/shop", "segments": ["back"],
+    });
+    for (oldest, wanted) in [(wire::OF_0_4, 400), (wire::VERSION, 204)] {
+        let router = Client::router_beside(&Directives::default(), Some(oldest));
+        let client = Client(router.layer(axum::Extension(Caller::of(Identity::open()))));
+        let (status, text) = client
+            .send("POST /scheduler/iso8601", &job.to_string())
+            .await;
+        assert_eq!(status, wanted, "{text}");
+        assert_eq!(text.contains("Upgrade all"), wanted == 400, "{text}");
     }
 }
 

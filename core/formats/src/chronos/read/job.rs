@@ -146,6 +146,11 @@ fn job(name: JobName, fields: Fields, defaults: &Defaults, now: Wall) -> Result<
         revocable: fields.flag("revocable", false)?,
         on_preempted: fields.choice("onPreempted", &ON_PREEMPTED)?,
         conventions: conventions(fields)?,
+        segments: fields
+            .texts("segments")?
+            .iter()
+            .map(String::as_str)
+            .collect(),
     })
 }
 

@@ -59,6 +59,21 @@ fn the_group_is_stored() {
 }
 
 #[test]
+fn a_run_joins_the_stored_segments_of_its_job() {
+    let mut job = in_group("/shop");
+    job.segments = Segments::from_iter(["front"]);
+    let expected = Network::joining(&Join {
+        group: "/shop".into(),
+        segments: job.segments.clone(),
+        version: None,
+    });
+    let mut bench = Bench::new();
+    bench.post(job);
+    bench.fail_over(0);
+    assert_eq!(launched(&bench.status("a").job).network, expected);
+}
+
+#[test]
 fn settings_that_the_network_cannot_support_are_refused() {
     let assert_refused = |wanted: &str, change: fn(&mut Job)| {
         let mut job = in_group("/shop");
@@ -68,6 +83,13 @@ fn settings_that_the_network_cannot_support_are_refused() {
     };
     assert_refused("absolute path", |job| {
         job.network_group = Some("shop".into());
+    });
+    assert_refused("requires networkGroup", |job| {
+        job.network_group = None;
+        job.segments = Segments::from_iter(["front"]);
+    });
+    assert_refused("letters, digits", |job| {
+        job.segments = Segments::from_iter(["a,b"]);
     });
     assert_refused("another network", |job| job.network = Network::Bridge);
     assert_refused("privileged", |job| {

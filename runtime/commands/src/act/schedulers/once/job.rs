@@ -99,6 +99,7 @@ fn of_app(name: &str, app: App, has_mounts: bool) -> Value {
     let volumes = app.persistent_volumes();
     if app.network.is_cluster() {
         job.network_group = Some(app.id.ancestors().next().unwrap_or("/").to_owned());
+        job.segments = app.naming.segments;
     } else {
         job.network = app.network;
     }
@@ -161,6 +162,10 @@ fn apply(flags: &CommandFlags, words: &[String], job: &mut Value) {
     }
     if let Some(group) = &flags.network_group {
         job["networkGroup"] = json!(group);
+        // The caller has asked for this whole group, in place of the app's part of its own.
+        if let Some(keys) = job.as_object_mut() {
+            keys.remove("segments");
+        }
     }
     set_command(words, job);
 }
@@ -255,6 +260,25 @@ mod tests {
         assert_eq!(mounted(plain("a")), ["/shop/data"]);
         assert_eq!(mounted(of_app("a", app.clone(), false)), ["/shop/data"]);
         assert_eq!(mounted(of_app("a", app, true)), ["/shop/up", "/shop/data"]);
+    }
+
+    #[test]
+    fn a_command_has_the_segments_of_its_app_unless_it_names_a_group() {
+        let app = json!({
+            "id": "/shop/web", "cmd": "true", "networks": [{ "mode": "container" }],
+            "segments": ["front"],
+        });
+        let app = tepui_formats::apps(&app).unwrap().remove(0);
+        for (group, expected) in [(None, json!(["front"])), (Some("/shop"), json!([]))] {
+            let flags = CommandFlags {
+                network_group: group.map(String::from),
+                ..CommandFlags::default()
+            };
+            let mut job = of_app("a", app.clone(), false);
+            apply(&flags, &[String::from("ls")], &mut job);
+            let (job, _) = tepui_formats::job(&job, Wall(0)).unwrap();
+            assert_eq!(json!(job.segments), expected);
+        }
     }
 
     #[test]
