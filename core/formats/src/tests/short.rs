@@ -4,7 +4,7 @@ use crate::marathon::read::{AppUpdate, Problems, app_update};
 use crate::short::{Kind, expand};
 use crate::{Hints, app_or_group, apps, job, write_app, write_job};
 use alloc::format;
-use alloc::string::String;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use serde_json::{Value, json};
 use tepui_core::time::Wall;

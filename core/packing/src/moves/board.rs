@@ -44,6 +44,8 @@ pub struct Board<'a> {
     pub on: Vec<Vec<usize>>,
     /// Whether each machine accepts tasks.
     pub open: Vec<bool>,
+    /// Whether `GROUP_BY` must also hold after a moved task has left its old machine.
+    pub stays_even: bool,
     /// The moves so far, in order.
     pub moves: Vec<Move>,
     /// For each move, the GPUs that its task used on the old machine, so that the move can be
@@ -92,6 +94,7 @@ impl<'a> Board<'a> {
             at,
             on,
             open: terms.open.clone(),
+            stays_even: true,
             moves: Vec::new(),
             used: Vec::new(),
             steps: 0,
@@ -205,7 +208,7 @@ impl<'a> Board<'a> {
         let from = self.at[task].place;
         self.open[machine]
             && self.rules.has_room(machine, free, tenant)
-            && !(self.rules).waits_to_move(machine, tenant, Some(from))
+            && !(self.rules).waits_to_move(machine, tenant, self.stays_even.then_some(from))
             && from != machine
     }
 
