@@ -78,7 +78,7 @@ macro_rules! routes {
             scope: Scope::$scope,
             handler: |context| {
                 let response: $response =
-                    $($handler)::+(context $(, &<$request>::read(context.request.body)?)?)?;
+                    $($handler)::+(context $(, &<$request>::of_request(context.request)?)?)?;
                 Ok(json(200, &response))
             },
         }),+];

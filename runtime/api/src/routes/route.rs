@@ -1,7 +1,7 @@
 //! What a route consists of, and how a path is matched.
 
 use super::PREFIX;
-use crate::answer::{Context, Refusal, Response, Stop};
+use crate::answer::{Context, Refusal, Request, Response, Stop};
 use crate::rights::{Object, Verb};
 use percent_encoding::percent_decode_str;
 use serde::Serialize;
@@ -143,6 +143,17 @@ impl Scope {
 /// The JSON body of a request. The server has limited its size.
 pub(crate) trait Body: Sized {
     fn read(text: &str) -> Result<Self, Refusal>;
+
+    /// Reads the body of a request that has no query. If `?dry_run=true` were ignored, a request
+    /// for a preview would apply the change.
+    fn of_request(request: &Request<'_>) -> Result<Self, Refusal> {
+        if !request.query.is_empty() {
+            let text = "This route takes no query parameters, so nothing was changed. Put each \
+                        option into the JSON body, as in \"dry_run\": true.";
+            return Err(Refusal::Invalid(text.to_string()));
+        }
+        Self::read(request.body)
+    }
 }
 
 /// The response type of a route whose response the server streams. Its handler always stops with a

@@ -114,3 +114,24 @@ fn errors_have_codes() {
         SchedulerUnreachable
     );
 }
+
+#[test]
+fn an_option_in_the_query_of_a_change_is_refused() {
+    for (address, body) in [
+        (
+            "change?dry_run=true",
+            r#"{"do":"restart","app":"/shop/web"}"#,
+        ),
+        (
+            "change?framework=other",
+            r#"{"do":"restart","app":"/shop/web"}"#,
+        ),
+        ("act?dryRun=true", r#"{"do":"drain","agents":["d3f1-S1"]}"#),
+        ("operations/any/cancel?dry_run=true", "{}"),
+    ] {
+        let response = send(address, body, &AllowAll, true);
+        let text = String::from_utf8_lossy(&response.body);
+        assert!(text.contains("no query parameters"), "{address}: {text}");
+        assert_eq!(code(&response), ErrorCode::InvalidRequest);
+    }
+}
