@@ -108,13 +108,20 @@ fn open_to_and_sudo_admit_the_named_user_and_no_other() {
     if !is_root() || !available(&["curl"]) {
         return;
     }
-    for (name, value) in [("TEPUI_OPEN_TO", "user:nobody"), ("SUDO_UID", "65534")] {
+    for (name, value, remedy) in [
+        (
+            "TEPUI_OPEN_TO",
+            "user:nobody",
+            "user:4711 added to the list",
+        ),
+        ("SUDO_UID", "65534", "--open_to=user:4711"),
+    ] {
         let mut cluster = Cluster::with_masters(1, &[]);
         cluster.masters[0].command.env(name, value);
         cluster.masters[0].start();
         let url = format!("{}/state", cluster.leading());
         assert!(curl_as(NOBODY, &[&url]).ends_with(" 200"), "{name}");
-        assert_refused(&curl_as(4_711, &[&url]), "--open_to=user:4711");
+        assert_refused(&curl_as(4_711, &[&url]), remedy);
     }
 }
 
@@ -237,7 +244,8 @@ fn beyond_loopback_a_range_is_required_and_other_addresses_are_refused() {
     });
     assert_eq!(ask(0).status, 200, "the owner needs no range");
     let refused = ask(2).expect(403).text();
-    assert!(refused.contains(&format!("--open_to={stranger}")));
+    assert!(refused.contains(&format!("{stranger} added to the list")));
+    assert!(!refused.contains(&friend.to_string()), "{refused}");
 }
 
 #[test]

@@ -81,8 +81,8 @@ pub enum InvalidGrants {
     TooMany,
     /// The process would listen on this address, but admit no other host.
     #[error(
-        "cannot listen on {0} without --open_to, because this cluster has no authentication. \
-         List the addresses that may control it, including its own hosts, as in \
+        "cannot listen on {0} without an address in --open_to, because this cluster has no \
+         authentication. List the addresses that may control it, including its own hosts, as in \
          --open_to=10.0.0.0/24 or TEPUI_OPEN_TO=10.0.0.0/24. Or create a secure cluster with \
          `tepui init`"
     )]
@@ -116,7 +116,7 @@ pub async fn admit(arrival: &Arrival) -> Result<(), NotAdmitted> {
     let grants = GRANTS.get().map_or(&[][..], Vec::as_slice);
     let deciding = || async {
         let decision = decide(grants, arrival.from, arrival.to).await;
-        decision.map_err(|stranger| stranger.to_string())
+        decision.map_err(|stranger| stranger.message(grants))
     };
     let admission = &arrival.findings.admission;
     let admitted = admission.get_or_init(deciding).await;
@@ -138,8 +138,9 @@ enum Stranger {
     Task(u32),
 }
 
-impl fmt::Display for Stranger {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl Stranger {
+    /// The cause and the remedy, for a process with these `grants`.
+    fn message(&self, grants: &[Grant]) -> String {
         let (cause, grant) = match self {
             Stranger::Address(ip) => (format!("{ip} is not in --open_to"), ip.to_string()),
             Stranger::Unknown(ip) => (
@@ -155,11 +156,17 @@ impl fmt::Display for Stranger {
                 Grant::User(*uid).to_string(),
             ),
         };
-        write!(
-            f,
+        let setting = if grants.is_empty() {
+            format!("--open_to={grant}")
+        } else {
+            // A flag with only this value would replace the list, and lock out the cluster's own
+            // hosts. The list itself is not for strangers to read.
+            format!("{grant} added to the list in --open_to")
+        };
+        format!(
             "Only its owner may use this cluster, and {cause}. To give the caller full control, \
-             the owner can restart `tepui local`, or each component, with --open_to={grant}. To \
-             give it only some permissions, create a secure cluster with `tepui init`."
+             the owner can restart `tepui local`, or each component, with {setting}. To give it \
+             only some permissions, create a secure cluster with `tepui init`."
         )
     }
 }
