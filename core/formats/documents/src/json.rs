@@ -1,7 +1,8 @@
 //! Reads JSON that a person has written with an editor.
 
-use crate::{SyntaxError, text};
+use crate::{SyntaxError, start, text};
 use serde_json::Value;
+use std::collections::BTreeSet;
 
 /// Reads one JSON value.
 ///
@@ -30,11 +31,46 @@ pub fn parse_or(
     match first_line(text).is_none_or(|line| line.starts_with(['{', '[', '/', '@'])) {
         true => {
             let mut document = parse(bytes)?;
+            refuse_repeated_keys(text)?;
             crate::quoted::unquote(&mut document);
             Ok(vec![document])
         }
         false => yaml(text),
     }
+}
+
+/// Checks that no object in the valid JSON `text` has a key twice. The parser keeps only the last
+/// value, so a second `volumes` or `env` would drop the first.
+fn refuse_repeated_keys(text: &str) -> Result<(), SyntaxError> {
+    let mut objects: Vec<BTreeSet<String>> = Vec::new();
+    let mut rest = text;
+    while let Some(at) = rest.find(['{', '}', '"']) {
+        rest = &rest[at..];
+        let mut length = 1;
+        if rest.starts_with('{') {
+            objects.push(BTreeSet::new());
+        } else if rest.starts_with('}') {
+            objects.pop();
+        } else {
+            let mut strings = serde_json::Deserializer::from_str(rest).into_iter::<String>();
+            let Some(Ok(name)) = strings.next() else {
+                unreachable!("the parser has accepted this string");
+            };
+            length = strings.byte_offset();
+            if rest[length..].trim_start().starts_with(':')
+                && let Some(keys) = objects.last_mut()
+                && let Some(name) = keys.replace(name)
+            {
+                let line = text[..text.len() - rest.len()].split('\n').count();
+                return Err(SyntaxError::Json {
+                    message: format!("line {line}: the key {} is repeated", start(&name, 40)),
+                    cause: Some("write it once"),
+                });
+            }
+        }
+        rest = &rest[length..];
+    }
+    Ok(())
 }
 
 /// The first line that is not empty or a comment.
@@ -79,6 +115,19 @@ fn cause(text: &str, error: &serde_json::Error) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::parse;
+
+    #[test]
+    fn a_definition_has_no_key_twice() {
+        let read = |text: &str| crate::read(text.as_bytes());
+        for (text, key) in [
+            ("{\"env\": {}, \"id\": \"a\",\n\t\"env\" : {}}", "env"),
+            ("[{\"env\": {\"A\": \"}\",\n\"\\u0041\": \"\"}}]", "A"),
+        ] {
+            let wanted = format!("line 2: the key {key} is repeated: write it once");
+            assert_eq!(read(text).unwrap_err().to_string(), wanted);
+        }
+        read(r#"[{"id": "id", "env": {"id": "\"id\": {"}, "cmd": "\\"}, {"id": "b"}]"#).unwrap();
+    }
 
     #[test]
     fn an_error_names_the_cause() {
