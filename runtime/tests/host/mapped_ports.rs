@@ -109,6 +109,12 @@ fn behind_ufw(mut cluster: SecureCluster, hub: &Namespace) {
     let (internal, public, _framework) = serve(&cluster, json!({ "name": "bridge" }));
     until_connects(&stranger, &ip, public);
     assert!(!connects(&stranger, &ip, internal));
+    until("the agent logs how to admit the stranger", || {
+        assert!(!connects(&stranger, &ip, internal));
+        let log = std::fs::read_to_string(cluster.hosts[host].path("logs/agent.log")).unwrap();
+        log.contains("list it in --internal_port_clients")
+            .then_some(())
+    });
     for admitted in [&own, &master, hub] {
         until_connects(admitted, &ip, internal);
     }

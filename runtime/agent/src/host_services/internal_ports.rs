@@ -32,6 +32,9 @@ const POLL_PAUSE_PER_HOST: Duration = Duration::from_millis(10);
 /// How often rules that another program has removed are restored.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(5);
 
+/// How often the agent looks for dropped connections, until it has reported some.
+const DROPS_INTERVAL: Duration = Duration::from_secs(15);
+
 /// How often, and for how long at most, the name of a master or scheduler is resolved.
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(60);
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -147,6 +150,7 @@ async fn follow_while_needed(options: &Options) {
     let mut version = None;
     let (mut of_poll, mut of_rules) = (Complaint::default(), Complaint::default());
     let [mut poll_at, mut resolve_at, mut repair_at] = [Instant::now(); 3];
+    let mut drops_at = Some(Instant::now() + DROPS_INTERVAL);
     while has_ports(options).await {
         let previous = hosts.clone();
         if Instant::now() >= poll_at {
@@ -179,8 +183,30 @@ async fn follow_while_needed(options: &Options) {
         if has_changed {
             store(&hosts, options.file.clone()).await;
         }
+        if drops_at.is_some_and(|at| Instant::now() >= at) {
+            drops_at = match report_drops(options).await {
+                true => None,
+                false => Some(Instant::now() + DROPS_INTERVAL),
+            };
+        }
         sleep_until(poll_at.min(repair_at)).await;
     }
+}
+
+/// Logs the remedy if a connection was dropped, because its client only sees a timeout. Returns
+/// whether one was.
+async fn report_drops(options: &Options) -> bool {
+    let guard = Arc::clone(&options.guard);
+    let has_dropped = blocking(move || guard.has_dropped()).await;
+    if has_dropped {
+        tracing::warn!(
+            "dropped a connection to a task's mapped port, which admits only the cluster's hosts. \
+             If the client is yours, such as a load balancer, list it in --internal_port_clients. \
+             To admit everyone, set `internal: false` in the port mapping. Further drops are not \
+             logged"
+        );
+    }
+    has_dropped
 }
 
 /// Lets a trial cluster's containers reach its hosts, and restores rules that were removed.

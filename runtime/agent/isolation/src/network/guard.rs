@@ -191,6 +191,23 @@ impl Guard {
         self.apply(&mut state)
     }
 
+    /// Whether the rules have dropped a connection since the admitted clients last changed. False
+    /// if iptables fails.
+    #[must_use]
+    pub fn has_dropped(&self) -> bool {
+        let families = Vec::from_iter(self.lock().written.keys().copied());
+        let start = format!("-A {}", Names::of(&self.state_dir).clients);
+        let is_used_drop = |rule: &str| {
+            rule.starts_with(&start) && rule.contains("-j DROP") && !rule.contains("-c 0 ")
+        };
+        families.into_iter().any(|family| {
+            // `-v` adds `-c PACKETS BYTES` to each rule.
+            let arguments = ["--wait", "-t", "mangle", "-S", "-v"];
+            let listed = call(&*self.children, family.program(), &arguments, "");
+            listed.is_ok_and(|listed| listed.stdout.lines().any(is_used_drop))
+        })
+    }
+
     /// Adds a container that was attached, but has not started yet.
     ///
     /// # Errors
