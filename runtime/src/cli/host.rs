@@ -33,6 +33,7 @@ use config::Role;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use tepui_api::text::command;
 use tepui_core::access::{Access, HostId};
 use tepui_master::cli::Member;
 use tepui_process::cli::Failure;
@@ -59,10 +60,15 @@ impl WorkDirFlag {
     /// The command that starts this host again, for messages.
     fn start_command(&self) -> String {
         match (&self.work_dir, self.directory()) {
-            (Some(_), Ok(directory)) => format!("tepui start --work_dir={}", directory.display()),
+            (Some(_), Ok(directory)) => start_in(&directory),
             _ => String::from("tepui start"),
         }
     }
+}
+
+/// The command that starts the host in `directory`, as it can be pasted into a shell.
+fn start_in(directory: &Path) -> String {
+    command(["start", &format!("--work_dir={}", directory.display())])
 }
 
 /// If `work_dir` is the master directory of a host that was set up with `tepui init` or `tepui
@@ -110,7 +116,7 @@ pub(super) fn keep_only(
         .map_err(|error| Failure::run(error.to_string()))?;
     Ok(Some(match units::exist_for(&host.directory) {
         true => units::START.into(),
-        false => format!("tepui start --work_dir={shown}"),
+        false => start_in(&host.directory),
     }))
 }
 

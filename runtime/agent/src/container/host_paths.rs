@@ -77,9 +77,8 @@ pub(super) fn allow(rules: &[HostPath], path: &str, is_written: bool) -> Result<
         .filter(|rule| !rule.read_only)
         .min_by_key(depth);
     let rule = around.max_by_key(depth).ok_or_else(|| {
-        format!(
-            "tasks may not mount the host path '{path}': allow it with --host_path_volumes={path}"
-        )
+        // A task's author chooses the path, so it is not part of a flag that an operator pastes.
+        format!("tasks may not mount the host path '{path}': add it to --host_path_volumes")
     })?;
     let start = writable.unwrap_or(rule);
     let rest = wanted.trim_prefix(&start.path);

@@ -76,7 +76,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     let host = Host::open(&directory)?;
     if host.id != Some(1) {
         return Err(Failure::usage(format!(
-            "{} belongs to a host that has joined a cluster: '{start}' runs it. To create a new \
+            "{} belongs to a host that has joined a cluster: `{start}` runs it. To create a new \
              cluster, choose another --work_dir",
             directory.display()
         )));
@@ -100,7 +100,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     }
     if flags.setup.no_start {
         print(format_args!(
-            "The cluster is set up. '{start}' runs it.\n{}",
+            "The cluster is set up. `{start}` runs it.\n{}",
             backup(&host)
         ));
         return Ok(ExitCode::SUCCESS);
@@ -136,10 +136,10 @@ pub(super) fn save_token(token: &str, config: &NodeConfig, directory: &Path) {
     let address = address(config);
     let saved = tepui_commands::credentials::save(token, &address, &directory.join(MASTERS));
     if let Err(Failure { message, .. }) = saved {
+        let keys = format!("--security_dir={}", directory.join(SECURITY).display());
         report(format_args!(
-            "cannot save your credential: {message}. Then run 'tepui login {address} \
-             --security_dir={}'",
-            directory.join(SECURITY).display()
+            "cannot save your credential: {message}. Then run `{}`",
+            tepui_api::text::command(["login", &address, &keys])
         ));
     }
 }
@@ -207,7 +207,7 @@ async fn greeting(host: &Host, start: &str, restored: Option<Restored>) -> Resul
     let login = login.token;
     Ok(format!(
         "This host runs a secure cluster: see 'tepui status'.
-After a stop, '{start}' runs it again.
+After a stop, `{start}` runs it again.
 
 To add a host, run this on it, within a day:
 

@@ -130,7 +130,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     }
     if flags.setup.no_start {
         let start = flags.setup.start_command();
-        print(format_args!("This host has joined. '{start}' runs it."));
+        print(format_args!("This host has joined. `{start}` runs it."));
         return Ok(ExitCode::SUCCESS);
     }
     let arguments = match flags.setup.uses_units() {

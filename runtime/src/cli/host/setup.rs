@@ -239,7 +239,7 @@ impl SetupFlags {
         };
         Err(Failure::usage(format!(
             "this host is already set up, with a different {other}: change it in {}, and run \
-             '{start}'",
+             `{start}`",
             self.place.directory()?.join(config::FILE).display(),
         )))
     }

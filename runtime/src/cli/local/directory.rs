@@ -65,9 +65,10 @@ fn let_tasks_pass(directory: &Path) -> io::Result<()> {
         let name = entry?.file_name();
         let name = name.to_string_lossy();
         if !name.starts_with(MASTER) && !OTHER_NAMES.iter().any(|own| name.starts_with(own)) {
-            let shown = directory.display();
+            let path = directory.to_string_lossy();
+            let shown = shlex::try_quote(&path).expect("a path contains no NUL");
             report(format_args!(
-                "tasks of other users cannot reach their files: run 'chmod o+x {shown}', or \
+                "tasks of other users cannot reach their files: run `chmod o+x {shown}`, or \
                  choose an empty --work_dir"
             ));
             return Ok(());

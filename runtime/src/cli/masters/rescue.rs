@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
+use tepui_api::text::command;
 use tepui_core::access::Mode;
 use tepui_core::durable::WriteSequence;
 use tepui_core::ids::MasterId;
@@ -16,6 +17,7 @@ use tepui_core::model::MasterInfo;
 use tepui_core::wire::Format;
 use tepui_master::cli::{JOURNAL_BYTES, Member, owner, records, saved};
 use tepui_process::cli::Failure;
+use tepui_process::cli::exposure::is_beyond_loopback;
 use tepui_process::cli::process::WorkDirLock;
 use tepui_process::disk::replaced::{self, Content};
 use tepui_process::disk::{DiskError, Wal, peek, version_1};
@@ -62,12 +64,12 @@ pub(super) fn save_from_disk(file: &Path, work_dir: &Path) -> Result<ExitCode, F
     let recovered = read_work_dir(work_dir)?;
     if let Some(damage) = &recovered.damage {
         // Do not save a damaged registry: it might replace a good backup.
+        let from = format!("--from={}", work_dir.display());
         return Err(Failure::run(format!(
             "the journal is damaged ({}), and nothing was saved: use the work directory of \
-             another master. If there is none, 'tepui masters rescue --from={}' restores what is \
-             left",
+             another master. If there is none, `{}` restores what is left",
             damage.why,
-            work_dir.display()
+            command(["masters", "rescue", &from])
         )));
     }
     let masters = recovered.snapshot.as_ref().map(|s| s.membership.clone());
@@ -160,17 +162,25 @@ fn say_how_to_start(master: &Member, to: &Path, rescued: &Rescued) {
     let address = &master.address;
     let (host, port) = address.rsplit_once(':').unwrap_or_default();
     let ip = host.trim_start_matches('[').trim_end_matches(']');
-    let ip = match ip.parse::<IpAddr>() {
-        Ok(ip) => format!(" --ip={ip}"),
-        Err(_) => String::from(" --ip=ADDRESS"),
-    };
+    let ip = ip.parse::<IpAddr>().ok();
+    let start = command([
+        "master",
+        &format!("--id={id}"),
+        &ip.map_or_else(|| String::from("--ip=ADDRESS"), |ip| format!("--ip={ip}")),
+        &format!("--port={port}"),
+        &format!("--masters={id}={address}"),
+        &format!("--work_dir={}", to.display()),
+    ]);
     say::line(format_args!(
         "This is a new cluster: masters of the old one cannot join it with their old files. Start \
-         its first master:\n  tepui master --id={id}{ip} --port={port} --masters={id}={address} \
-         --work_dir={}\nThen start others with empty work directories, and add them with 'tepui \
-         masters add'.",
-        to.display()
+         its first master:\n  {start}\nThen start others with empty work directories, and add \
+         them with 'tepui masters add'."
     ));
+    if rescued.registry.access().mode < Mode::Secure && ip.is_none_or(is_beyond_loopback) {
+        say::line(format_args!(
+            "The cluster is insecure. Add --open_to with the addresses of its hosts and clients."
+        ));
+    }
     if let Some(key) = rescued.registry.access().key {
         say::line(format_args!(
             "The registry is sealed with cluster-{key:016x}.key. Add --security_dir with that \

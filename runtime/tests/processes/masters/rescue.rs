@@ -132,3 +132,18 @@ fn agents_follow_a_rescued_cluster() {
         masters.kill(1);
     }
 }
+
+#[test]
+fn the_command_that_starts_a_rescued_master_can_be_pasted() {
+    let mut masters = Masters::new(1);
+    masters.start(1, &[1]);
+    masters.set_weight("before");
+    masters.kill(1);
+    let from = format!("--from={}", masters.work_dir(1).display());
+    let to = format!("--work_dir={}", masters.0.path("it's $new").display());
+    let said = masters.masters(&["rescue", &from, &to, "--master=1=10.0.0.1:5050"]);
+    let start = said.lines().find(|line| line.starts_with("  tepui master"));
+    let words = shlex::split(start.expect(&said)).expect(&said);
+    assert_eq!(words.last(), Some(&to));
+    assert!(said.contains("Add --open_to"), "{said}");
+}

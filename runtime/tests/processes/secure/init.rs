@@ -411,3 +411,17 @@ fn a_revoked_host_is_refused(cluster: &SecureCluster, host: usize, token: &str) 
     let why = refusal(cluster, host, &["start"]);
     contains(&why, "was revoked. To bring it back, stop the host");
 }
+
+#[test]
+fn the_command_that_starts_a_host_can_be_pasted() {
+    let mut cluster = SecureCluster::new(None);
+    cluster.add_host();
+    let work_dir = format!("--work_dir={}", cluster.path("my $host").display());
+    let mut init = cluster.command();
+    init.args(cluster.arguments(0, &["init"], &["--no_start", &work_dir]));
+    let output = init.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let said = String::from_utf8_lossy(&output.stdout);
+    let start = said.split('`').nth(1).expect(&said);
+    assert_eq!(shlex::split(start).unwrap(), ["tepui", "start", &work_dir]);
+}
