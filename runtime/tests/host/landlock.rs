@@ -83,7 +83,11 @@ fn tasks_use_only_their_own_files(cluster: &SecureCluster) {
 #[test]
 fn the_tasks_of_an_agent_without_root_read_no_keys() {
     if is_root() && available(&["setpriv"]) && has_landlock() {
-        tasks_use_only_their_own_files(&without_root());
+        let cluster = without_root();
+        tasks_use_only_their_own_files(&cluster);
+        let said = cluster.hosts[0].node.log_text();
+        assert!(said.contains("directly in your home directory"), "{said}");
+        assert!(!said.contains("can read this host's keys"), "{said}");
     }
 }
 

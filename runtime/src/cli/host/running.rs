@@ -54,8 +54,8 @@ pub(super) async fn run(host: &Host, greet: impl AsyncFnOnce()) -> Result<ExitCo
             && host.config.components.contains_key(&Role::Agent)
         {
             report(
-                "you are not root: tasks run as your user and can read this host's keys, and \
-                 cannot use images, networks or memory limits",
+                "you are not root: tasks run as your user, and cannot use images, networks or \
+                 memory limits, or create files directly in your home directory",
             );
         }
         greet().await;
