@@ -75,7 +75,7 @@ fn volumes_are_mounted() {
 
     let etc = json!({ "type": "MESOS", "volumes": [volume("RO", "etc", "/etc".as_ref())] });
     let why = refused(&host, &etc);
-    assert!(why.contains("--host_path_volumes=/etc"), "{why}");
+    assert!(why.contains("add it to --host_path_volumes"), "{why}");
     let escapes = data.join("../fixed");
     let escapes = json!({ "type": "MESOS", "volumes": [volume("RW", "x", &escapes)] });
     assert!(refused(&host, &escapes).contains("without '..'"));
