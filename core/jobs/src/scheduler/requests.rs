@@ -10,7 +10,7 @@ use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use tepui_core::ids::TaskId;
-use tepui_workload::volume_names;
+use tepui_workload::{Container, Conventions, volume_names};
 
 /// The size limit for the arguments of a manual run. It is small, because the arguments are stored
 /// again with each change of the job.
@@ -29,9 +29,11 @@ impl Jobs {
             _ if self.config.is_trial => Err(Error::Trial),
             Request::Post(posts) => {
                 graph::check(posts, &self.table, &self.children, self.config.jobs_max)?;
-                posts
-                    .iter()
-                    .try_for_each(|post| self.check_volumes(&post.job))
+                for post in posts {
+                    self.check_volumes(&post.job)?;
+                    self.check_hidden_mounts(&post.job)?;
+                }
+                Ok(())
             }
             Request::Delete { name, orphans } => self.check_delete(name, *orphans),
             Request::Run { name, arguments } => self.check_run(name, arguments),
@@ -82,6 +84,29 @@ impl Jobs {
             field: "volume",
             why: why.to_string(),
         })
+    }
+
+    /// Refuses a change that would mount a directory over the files of the job's earlier runs.
+    fn check_hidden_mounts(&self, job: &Job) -> Result<(), Error> {
+        let Some(stored) = self.table.get(&job.name).map(|status| &status.job) else {
+            return Ok(());
+        };
+        let (Some(before), Some(after)) = (&stored.container, &job.container) else {
+            return Ok(());
+        };
+        let earlier = stored.conventions.unwrap_or(Conventions::Docker);
+        if !after.sorts_mounts(job.conventions.unwrap_or(earlier)) {
+            return Ok(());
+        }
+        let mut hidden = before.hidden_mounts(earlier);
+        match hidden.find(|path| after.covered_mounts().any(|own| own == *path)) {
+            Some(path) => Err(Error::Invalid {
+                name: job.name.clone(),
+                field: "volume",
+                why: Container::why_hidden(path),
+            }),
+            None => Ok(()),
+        }
     }
 
     fn find(&self, name: &JobName) -> Result<&JobStatus, Error> {
@@ -212,7 +237,7 @@ impl Jobs {
         let Post { mut job, counters } = post;
         let name = job.name.clone();
         let before = self.table.get(&name).and_then(|one| one.job.conventions);
-        let conventions = tepui_workload::Conventions::inherited(job.conventions, before);
+        let conventions = Conventions::inherited(job.conventions, before);
         if conventions != job.conventions {
             Arc::make_mut(&mut job).conventions = conventions;
         }

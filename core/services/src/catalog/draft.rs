@@ -220,7 +220,7 @@ impl<'a> Draft<'a> {
         for path in app.inherit_conventions(before) {
             self.hints.push(format!(
                 "{}: {path} is not mounted, because a volume that is listed after it has its \
-                 files. Remove it from the definition.",
+                 files. Remove it, or move it to /unused{path} if it is a persistent volume.",
                 app.id
             ));
         }

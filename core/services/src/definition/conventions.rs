@@ -1,32 +1,10 @@
 //! Which apps get Mesos' conventions, and what such an app passes on to its next version.
-//!
-//! Mesos mounts an image's volumes in the order of their list, so `/data` hides a `/data/db` that
-//! comes before it. The files below `/data/db` are then in the outer volume. If the inner mount
-//! ever became visible, a database would start empty.
 
 use super::{App, PodContainer};
 use crate::api::Problem;
-use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use tepui_workload::{ContainerKind, ContainerOptions, Conventions, Network, Volume};
-
-/// Whether a mount at `outer` covers the path `inner`.
-fn covers(outer: &str, inner: &str) -> bool {
-    let rest = inner.strip_prefix(outer.trim_end_matches('/'));
-    let is_below = |rest: &str| rest.starts_with('/') && !rest.trim_matches('/').is_empty();
-    outer.starts_with('/') && rest.is_some_and(is_below)
-}
-
-/// Whether a member of a pod has only what Marathon has, and no mount that Mesos would hide.
-fn is_plain(member: &PodContainer) -> bool {
-    let mut mounts = member.mounts.iter().enumerate();
-    let is_hidden = mounts.any(|(index, inner)| {
-        let mut later = member.mounts[index + 1..].iter();
-        later.any(|outer| covers(&outer.path, &inner.path))
-    });
-    member.options == ContainerOptions::default() && !is_hidden
-}
+use tepui_workload::{Container, ContainerKind, ContainerOptions, Conventions, Network, Volume};
 
 impl App {
     /// Whether Marathon could run this app, and would start an image with Mesos' own runtime for
@@ -36,6 +14,7 @@ impl App {
         let has_image = match &self.pod {
             Some(pod) => {
                 let members = &pod.containers;
+                let is_plain = |own: &PodContainer| own.options == ContainerOptions::default();
                 members.iter().any(|member| member.image.is_some()) && members.iter().all(is_plain)
             }
             None => self.container.as_ref().is_some_and(|own| {
@@ -97,10 +76,7 @@ impl App {
         }
         let was_visible = |path: &str| before.sorts_mounts() && before.lists_volume(path);
         let path = self.covered_mounts().find(|path| !was_visible(path))?;
-        let message = format!(
-            "{path} was hidden by a volume that is listed after it, so its files are in that \
-             volume. Remove {path}, or list it last to mount it over them."
-        );
+        let message = Container::why_hidden(path);
         Some(Problem::new("/container/volumes", message))
     }
 
@@ -126,25 +102,12 @@ impl App {
         self.container.as_ref().map_or(&[], |own| &own.volumes)
     }
 
-    /// The paths in the image that are below a mount which is listed after them.
     fn covered_mounts(&self) -> impl Iterator<Item = &str> {
-        let all = match self.image() {
-            Some(_) => self.listed_volumes(),
-            None => &[],
-        };
-        all.iter().enumerate().filter_map(move |(index, inner)| {
-            let inner = inner.container_path.as_str();
-            let mut later = all[index + 1..].iter();
-            let is_covered = later.any(|outer| covers(&outer.container_path, inner));
-            is_covered.then_some(inner)
-        })
+        self.container.iter().flat_map(Container::covered_mounts)
     }
 
-    /// Whether the agent sorts the mounts, so that none hides another.
     fn sorts_mounts(&self) -> bool {
-        let mut options = self.container.iter().map(|own| &own.options);
-        self.conventions() == Conventions::Docker
-            || self.has_mounts()
-            || options.any(|options| !options.tmpfs.is_empty() || options.sealed.is_some())
+        let mut own = self.container.iter();
+        own.any(|container| container.sorts_mounts(self.conventions()))
     }
 }

@@ -262,6 +262,7 @@ impl<'a> Planner<'a> {
         };
         if let Some(backup) = backup {
             self.refuse_unreadable(backup, id)?;
+            self.refuse_uncovered_mount(backup)?;
         }
         self.refuse_deployment(id)?;
         let target = match (agent, backup, replaced) {

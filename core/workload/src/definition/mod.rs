@@ -7,6 +7,7 @@ mod fetch;
 mod group;
 mod limits;
 mod mount;
+mod nesting;
 mod options;
 mod ports;
 mod secrets;

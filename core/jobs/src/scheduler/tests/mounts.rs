@@ -5,7 +5,9 @@ use tepui_core::message::directives::Directives;
 use tepui_core::model::{NamedVolume, VolumeDirectory};
 use tepui_core::wire;
 use tepui_queue::{Submission, Wait};
-use tepui_workload::{Constraint, Container, ContainerKind, Conventions, Mount, Operator};
+use tepui_workload::{
+    Constraint, Container, ContainerKind, Conventions, Mount, Operator, Tmpfs, Volume, VolumeSource,
+};
 
 const DATA: &str = "/shop/data";
 const AGENTS: [&str; 3] = ["cpus:4;mem:4000;disk:4000"; 3];
@@ -241,4 +243,34 @@ fn a_job_of_an_earlier_release_keeps_its_conventions_whatever_later_leaders_are_
         bench.post(job);
         assert_eq!(bench.status("a").job.conventions, None);
     }
+}
+
+#[test]
+fn a_hidden_mount_returns_only_if_it_is_listed_last() {
+    let volume = |path: &str| Volume {
+        container_path: path.into(),
+        read_only: false,
+        source: VolumeSource::Host(format!("/srv{path}")),
+    };
+    let mut job = mounting(&[]);
+    let container = job.container.as_mut().unwrap();
+    container.image = Some("report".into());
+    container.volumes = vec![volume("/data/db"), volume("/data")];
+    let mut bench = Bench::new();
+    bench.post(Job {
+        conventions: Some(Conventions::Mesos),
+        ..job.clone()
+    });
+    bench.post(job.clone());
+
+    let mut with_tmpfs = job.clone();
+    let options = &mut with_tmpfs.container.as_mut().unwrap().options;
+    options.tmpfs.insert("/tmp".into(), Tmpfs::default());
+    job.conventions = Some(Conventions::Docker);
+    for uncovering in [with_tmpfs, job.clone()] {
+        let error = bench.request(Request::post(uncovering)).unwrap_err();
+        assert!(error.to_string().contains("/data/db was hidden"), "{error}");
+    }
+    job.container.as_mut().unwrap().volumes.reverse();
+    bench.post(job);
 }

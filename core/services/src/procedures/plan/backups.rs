@@ -113,6 +113,29 @@ impl<'a> Planner<'a> {
         Err(refusal(RefusalReason::Unavailable, message))
     }
 
+    /// Fails if this app would mount a volume over files that the backup has in the one around it.
+    pub(super) fn refuse_uncovered_mount(&self, backup: &Backup) -> Result<(), Error> {
+        let key = &backup.label.volume;
+        // Each change of the app has been checked against its own volumes.
+        if self.attached(key).is_ok() {
+            return Ok(());
+        }
+        // An app with the backup's id may have been created after that volume's was destroyed.
+        let source = match self.volumes.iter().find(|one| one.key == *key) {
+            Some(volume) => Some(Arc::clone(&volume.definition)),
+            None => self.view.definition(&backup.app),
+        };
+        match source.and_then(|source| self.app.uncovered_mount(&source.app)) {
+            Some(problem) => {
+                let id = &self.app.id;
+                let why = problem.message;
+                let message = format!("change {id} first. In the app of this backup, {why}");
+                Err(refusal(RefusalReason::Unfit, message))
+            }
+            None => Ok(()),
+        }
+    }
+
     /// Chooses the first agent that can run the instance: its current one, the one with the backup,
     /// or any other.
     pub(super) fn choose_target(

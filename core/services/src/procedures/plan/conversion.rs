@@ -14,6 +14,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use tepui_core::time::Now;
+use tepui_workload::Container;
 
 fn unfit(message: String) -> Error {
     refusal(RefusalReason::Unfit, message)
@@ -110,6 +111,13 @@ impl Planner<'_> {
             return Err(unfit(format!(
                 "{id} is a pod, and pods cannot mount named volumes"
             )));
+        }
+        // With a named volume, the agent sorts the mounts.
+        if let Some(container) = &self.app.container
+            && let Some(path) = container.hidden_mounts(self.app.conventions()).next()
+        {
+            let why = Container::why_hidden(path);
+            return Err(unfit(format!("change {id} first. {why}")));
         }
         let volumes = self.view.current_volumes(id);
         if self.app.most_instances() > 1 || volumes.len() > 1 {

@@ -265,3 +265,10 @@ fn all_volumes_of_a_single_instance_are_converted_together() {
     });
     host.assert_refused(host.order(both), RefusalReason::Unfit, "several instances");
 }
+
+#[test]
+fn a_conversion_that_would_uncover_a_hidden_mount_is_refused() {
+    let mut host = super::plans::with_hidden_mount();
+    let order = host.order(conversion(path("/db"), &[(None, "data")]));
+    host.assert_refused(order, RefusalReason::Unfit, "/data/db was hidden");
+}

@@ -1,6 +1,8 @@
 //! Tests the refusals and choices before a procedure starts.
 
 use super::*;
+use crate::tests::migration;
+use tepui_workload::Conventions;
 
 impl Host {
     pub(super) fn plan(&mut self, mut order: ProcedureOrder) -> Arc<VolumePlan> {
@@ -151,4 +153,37 @@ fn a_restore_chooses_the_lost_volume_its_newest_backup_and_a_host_without_an_ins
     let mut gone = host.order(restore(RestoreSource::Backup("backup-1-2".into())));
     gone.dry_run = true;
     host.assert_refused(gone, Unavailable, "holder no longer has it");
+}
+
+/// A cluster whose app `/db` has the files of `/data/db` in the volume at `/data`.
+pub(super) fn with_hidden_mount() -> Host {
+    Host::with(&App {
+        conventions: Some(Conventions::Mesos),
+        ..migration::nested()
+    })
+}
+
+#[test]
+fn a_backup_is_not_restored_below_a_mount_that_was_hidden() {
+    for is_destroyed in [false, true] {
+        let mut host = with_hidden_mount();
+        let source = host.used_key();
+        host.add("holder");
+        host.list_backups(1, &[&source]);
+        let mut target = migration::nested();
+        target.instances = 0;
+        if is_destroyed {
+            host.change(Change::DeleteApp(path("/db")));
+        } else {
+            target.id = path("/copy");
+        }
+        host.change(put(&target));
+        let backup = RestoreSource::Backup("backup-1-0".into());
+        let order = host.order(restore_of(target.id.clone(), backup));
+        host.assert_refused(order.clone(), RefusalReason::Unfit, "/data/db was hidden");
+
+        target.container.as_mut().unwrap().volumes[1].container_path = "/unused/data/db".into();
+        host.change(put(&target));
+        assert!(host.plan(order).backup.is_some());
+    }
 }
