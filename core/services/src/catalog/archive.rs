@@ -18,6 +18,8 @@ use tepui_workload::Conventions;
 pub struct Archive {
     apps: BTreeMap<PathId, BTreeMap<Version, Stored>>,
     bytes: usize,
+    #[serde(default)]
+    has_earlier: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -68,7 +70,9 @@ impl Archive {
     /// because most old versions are never read again.
     pub fn restore(entries: &Entries, earlier: Conventions) -> Result<Archive, DecodeError> {
         let mut apps: BTreeMap<PathId, BTreeMap<Version, Stored>> = BTreeMap::new();
+        let mut has_earlier = false;
         for (name, bytes) in keys::with_prefix(entries, DEFINITION) {
+            has_earlier |= wire::is_up_to_0_4(bytes);
             let (id, millis) = name.rsplit_once('@').ok_or_else(|| corrupt(name))?;
             let version = Version(Wall(millis.parse().map_err(|_| corrupt(name))?));
             let stored = Stored {
@@ -85,7 +89,16 @@ impl Archive {
         }
         let all = apps.values().flat_map(BTreeMap::values);
         let bytes = all.map(|stored| stored.bytes).sum();
-        Ok(Archive { apps, bytes })
+        Ok(Archive {
+            apps,
+            bytes,
+            has_earlier,
+        })
+    }
+
+    /// Whether this leader has found definitions of release 0.4.0 or an earlier one.
+    pub fn has_earlier(&self) -> bool {
+        self.has_earlier
     }
 
     /// The size of all stored definitions.

@@ -59,7 +59,9 @@ fn owner(name: &str, value: &[u8]) -> Result<Owner, DecodeError> {
         }
         keys::VACANCY => Some(Owner::App(wire::decode::<(PathId, AgentId)>(value)?.0)),
         keys::GROUP => PathId::parse(rest).ok().map(Owner::Group),
-        _ if name == VolumeDirectory::KEY => Some(Owner::NotExported),
+        _ if name == VolumeDirectory::KEY || name == EARLIER_CONVENTIONS => {
+            Some(Owner::NotExported)
+        }
         _ if name.starts_with(keys::PROCEDURE) => Some(Owner::NotExported),
         _ if name.starts_with(keys::RELEASED_DOMAIN) => Some(Owner::NotExported),
         keys::DEPLOYMENT | keys::STEP | keys::ROLLOUT_STATE => Some(Owner::Deployment(rest.into())),
@@ -230,8 +232,15 @@ pub fn stored_settings(entries: &Entries, term: u64) -> Option<Config> {
     }
 }
 
-/// [`Config::earlier_conventions`] of the last leader that has stored its settings.
+/// The key of the [`Config::earlier_conventions`] that the first upgraded leader has found. A
+/// leader of release 0.4.0 overwrites the settings, but takes this for a step of no deployment.
+pub(crate) const EARLIER_CONVENTIONS: &str = "step:earlier-conventions";
+
+/// The stored value of [`Config::earlier_conventions`].
 pub(crate) fn stored_conventions(entries: &Entries) -> Option<tepui_workload::Conventions> {
+    if let Some(first) = entries.get(EARLIER_CONVENTIONS) {
+        return wire::decode(first).ok();
+    }
     let (_, config): (u64, Config) = wire::decode(entries.get(keys::SETTINGS)?).ok()?;
     Some(config.earlier_conventions)
 }

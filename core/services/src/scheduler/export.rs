@@ -96,6 +96,11 @@ impl Services {
     pub(super) fn store_settings(&self, turn: &mut Turn<'_>) {
         let settings = wire::encode(&(self.shared.term, &self.shared.config));
         turn.step.put(keys::SETTINGS.into(), settings);
+        if self.catalog.archive.has_earlier() {
+            let earlier = wire::encode(&self.shared.config.earlier_conventions);
+            let key = crate::export::EARLIER_CONVENTIONS;
+            turn.step.put(key.into(), earlier);
+        }
     }
 }
 

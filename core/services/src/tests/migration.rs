@@ -6,7 +6,7 @@ use tepui_mesos_v1::{protobuf, v1};
 use tepui_workload::{ContainerKind, Conventions, Tmpfs, Volume, VolumeSource};
 
 /// An app in which `/data` hides `/data/db`, with Mesos' conventions.
-fn nested() -> App {
+pub(super) fn nested() -> App {
     let mut app = resident("/db", 1);
     let container = app.container.as_mut().unwrap();
     container.kind = ContainerKind::Mesos;
@@ -82,6 +82,42 @@ fn no_task_restarts_and_the_next_one_starts_as_before() {
         restart(&mut bench);
         assert_eq!(last_launch(&bench), expected, "{stored:?}");
     }
+}
+
+#[test]
+fn an_earlier_release_that_leads_again_with_another_setting_changes_no_app() {
+    for (first, later, expected) in [
+        (Conventions::Docker, Conventions::Mesos, (true, true)),
+        (Conventions::Mesos, Conventions::Docker, (false, false)),
+    ] {
+        let mut bench = upgraded(&nested(), Some(first));
+        bench.request(Request::StoreSettings).unwrap();
+        upgrade(&mut bench, Some(later), |_| {});
+        bench.settle();
+        restart(&mut bench);
+        assert_eq!(last_launch(&bench), expected, "{first:?}");
+    }
+}
+
+#[test]
+fn the_advice_for_a_hidden_persistent_volume_can_be_followed() {
+    let at = |inner: &str| {
+        let mut app = nested();
+        let volumes = &mut app.container.as_mut().unwrap().volumes;
+        volumes[1].container_path = inner.into();
+        volumes[1].source = VolumeSource::Host(volumes[0].container_path.clone());
+        app
+    };
+    let mut bench = upgraded(&at("/data/db"), Some(Conventions::Mesos));
+    let changed = bench.try_change(put(&at("/data/db")), false).unwrap();
+    let hints = &changed.hints;
+    let has_advice = |hint: &Hint| hint.text.contains("move it to /unused/data/db");
+    assert!(hints.iter().any(has_advice), "{hints:?}");
+
+    let mut moved = at("/unused/data/db");
+    moved.conventions = Some(Conventions::Docker);
+    bench.deploy(&moved);
+    assert_eq!(last_launch(&bench), (true, false));
 }
 
 #[test]
