@@ -8,6 +8,9 @@ use tepui_core::access::{Access, Change, Grant, Token};
 use tepui_core::message::operator::Refusal;
 use tepui_core::time::Wall;
 
+/// A token that expires sooner locks the administrators out before they are likely to notice.
+const LIFETIME_MIN_MILLIS: i64 = 24 * 3_600_000;
+
 fn is_admin(access: &Access, name: &str) -> bool {
     let principal = access.principals.get(name);
     principal.is_some_and(|principal| principal.rights.is_admin())
@@ -41,10 +44,13 @@ pub(super) fn check(access: &Access, changes: &[Change], now: Wall) -> Result<()
     let mut after = access.clone();
     // The registry refuses an invalid change with its own reason.
     let is_valid = after.apply(changes).is_ok();
-    if is_valid && !has_admin_credential(&after, now) && has_admin_credential(access, now) {
+    let locks_out = |at| has_admin_credential(access, at) && !has_admin_credential(&after, at);
+    let tomorrow = Wall(now.0.saturating_add(LIFETIME_MIN_MILLIS));
+    if is_valid && (locks_out(now) || locks_out(tomorrow)) {
         return Err(Refusal::Conflict(String::from(
-            "No administrator would have a token or a password left, so nobody could manage the \
-             cluster. First run `tepui token create --principal NAME` for one that remains.",
+            "No administrator would have a token or a password left in a day, so nobody could \
+             manage the cluster. First run `tepui token create --principal NAME` for one that \
+             remains.",
         )));
     }
     Ok(())

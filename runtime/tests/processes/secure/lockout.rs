@@ -19,8 +19,10 @@ fn the_last_credential_of_the_administrators_cannot_be_removed() {
     // These are no credentials of an administrator, or not for long.
     cluster.principal("viewer", &json!({ "may": ["view"], "apps": ["%"] }));
     cluster.post(api::LOGIN, &json!({}));
-    cluster
-        .new_token(&json!({ "purpose": "principal", "principal": "operator", "ttl_seconds": 0 }));
+    for ttl in [0, 3_600] {
+        let token = json!({ "purpose": "principal", "principal": "operator", "ttl_seconds": ttl });
+        cluster.new_token(&token);
+    }
     cluster.post(
         api::PRINCIPALS,
         &json!([{ "name": "ana", "rights": rights }]),
