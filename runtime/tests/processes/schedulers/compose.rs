@@ -90,7 +90,7 @@ fn a_project_that_repeats_a_name_or_a_word_is_refused_in_little_memory_and_time(
     let points = format!("{upload}    tmpfs: [{}]", list(20_000, "/", ""));
     let cases = [
         (thirty("command: $A"), &words, "32 MiB"),
-        (thirty("command: [$A16]"), &escaped, "1 MiB"),
+        (thirty("command: [$A15]"), &escaped, "1 MiB"),
         (owners, &large, "32 MiB"),
         (project, &large, "255 bytes"),
         (service, &large, "255 bytes"),
