@@ -268,7 +268,7 @@ fn all_volumes_of_a_single_instance_are_converted_together() {
 
 #[test]
 fn a_conversion_that_would_uncover_a_hidden_mount_is_refused() {
-    let mut host = super::plans::with_hidden_mount();
+    let mut host = plans::with_hidden_mount();
     let order = host.order(conversion(path("/db"), &[(None, "data")]));
     host.assert_refused(order, RefusalReason::Unfit, "/data/db was hidden");
 }
