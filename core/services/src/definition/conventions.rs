@@ -25,6 +25,7 @@ impl App {
         };
         has_image
             && !self.has_mounts()
+            && !self.naming.has_identity
             && !self.has_internal_port()
             && !self.network.is_cluster()
             && !self.has_covered_mount()
