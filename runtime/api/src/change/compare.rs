@@ -33,7 +33,10 @@ pub(super) fn read_app(json: &Value) -> Option<App> {
 pub(super) fn stored_app(response: &Value) -> Option<App> {
     let mut app = read_app(response).or_else(|| read_leniently(response))?;
     app.instances = defined_instances(response).unwrap_or(app.instances);
-    (app.conventions).take_if(|own| *own == Conventions::MesosIfNew);
+    // A response names Mesos' conventions only for an app.
+    if app.conventions == Some(Conventions::MesosIfNew) {
+        app.conventions = app.pod.is_some().then_some(Conventions::Mesos);
+    }
     Some(app)
 }
 

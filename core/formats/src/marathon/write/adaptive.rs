@@ -43,10 +43,13 @@ pub fn labels_and_settings(json: &mut Object<'_>, app: &App, instances: u32, wit
     }
     // This needs no label, because it survives the updates of clients that drop it.
     if with_tepui || app.pod.is_some() {
+        let is_plain = app.is_plain_image_of_mesos();
         let name = match app.conventions {
             Some(Conventions::MesosIfNew) => None,
+            // Marathon's form says that already, and its clients get such a pod as they sent it.
+            Some(Conventions::Mesos) if is_plain && app.pod.is_some() => None,
             Some(chosen) => Some(chosen.name()),
-            None => app.is_plain_image_of_mesos().then_some(options::INHERIT),
+            None => is_plain.then_some(options::INHERIT),
         };
         json.put_some("conventions", name);
     }
