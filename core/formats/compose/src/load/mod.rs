@@ -330,11 +330,13 @@ impl Loader<'_> {
 
     fn parse(&self, path: &str, text: &str) -> Result<Vec<Located>, Remark> {
         // Each document is merged into all earlier ones. Counting them needs no parser.
-        let count = |marker: &str| {
-            let first_words = text
-                .lines()
-                .filter_map(|line| line.split([' ', '\t']).next());
-            first_words.filter(|word| *word == marker).count()
+        let is_marker = |line: &&str| matches!(line.as_bytes(), [b'-' | b'.', ..]);
+        let markers = Vec::from_iter(text.lines().filter(is_marker));
+        let count = |start: &str| {
+            markers
+                .iter()
+                .filter(|line| line.starts_with(start))
+                .count()
         };
         if count("---").max(count("...")) > FILES_MAX {
             let why = format!("has more than {FILES_MAX} documents. Combine some of them");
