@@ -61,12 +61,15 @@ pub fn client(timeouts: Timeouts) -> Result<Http, Error> {
     Ok(Http::new(tls, timeouts, Proxies::of_environment()))
 }
 
-/// Keeps a task's output from becoming a link or a mention of a whole channel.
+/// Keeps a task's output from becoming a disguised link, or a mention of a user or a channel.
 fn for_chat(text: &str) -> String {
     let text = text
         .replace('&', "&amp;")
         .replace('<', "&lt;")
-        .replace('>', "&gt;");
+        .replace('>', "&gt;")
+        // Mattermost reads Markdown: `[text](URL)`, and `[text]: URL` on a line of its own.
+        .replace("](", "]\u{200b}(")
+        .replace("]:", "]\u{200b}:");
     // Mattermost needs no brackets for a mention, and ignores its case.
     let mut parts = text.split('@');
     let mut safe = String::from(parts.next().unwrap_or_default());
@@ -75,7 +78,9 @@ fn for_chat(text: &str) -> String {
             let start = part.get(..name.len());
             start.is_some_and(|start| start.eq_ignore_ascii_case(name))
         };
-        let is_mention = ["channel", "all", "here"].into_iter().any(starts_with);
+        // Within a word, as in an email address or before an image's digest, it names no user.
+        let starts_word = !safe.ends_with(|c: char| c.is_ascii_alphanumeric());
+        let is_mention = starts_word || ["channel", "all", "here"].into_iter().any(starts_with);
         safe += if is_mention { "@\u{200b}" } else { "@" };
         safe += part;
     }
@@ -164,5 +169,9 @@ fn the_output_of_a_task_stays_text_in_a_chat() {
     assert_eq!(
         text,
         "&lt;!channel&gt; &lt;http://a|b&gt; &amp; @\u{200b}Here"
+    );
+    assert_eq!(
+        for_chat("[click](http://a) @ana\n[b]: http://b db@sha256"),
+        "[click]\u{200b}(http://a) @\u{200b}ana\n[b]\u{200b}: http://b db@sha256"
     );
 }
