@@ -134,7 +134,7 @@ resource "google_compute_instance_template" "agent" {
     source_image = var.image
     disk_size_gb = var.disk_gb
     disk_type    = "pd-balanced"
-    auto_delete  = false # The group also deletes instances to balance its zones.
+    auto_delete  = false # The group also replaces instances, to repair them or balance its zones.
   }
   network_interface { subnetwork = google_compute_subnetwork.this["agent"].id }
   service_account {
@@ -148,8 +148,6 @@ resource "google_compute_region_instance_group_manager" "agents" {
   name               = "${var.name}-agents"
   base_instance_name = "${var.name}-agent"
   version { instance_template = google_compute_instance_template.agent.self_link_unique }
-  # A repair would recreate the disk from the image, without its persistent volumes.
-  instance_lifecycle_policy { default_action_on_failure = "DO_NOTHING" }
 }
 
 resource "google_compute_region_autoscaler" "agents" {

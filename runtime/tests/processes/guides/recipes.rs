@@ -150,7 +150,6 @@ fn the_cloud_templates_remove_no_idle_agent_and_keep_its_disk() {
         ("cloudformation/tepui.yaml", "DeleteOnTermination: false"),
         ("google/main.tf", "mode = \"ONLY_SCALE_OUT\""),
         ("google/main.tf", "auto_delete = false"),
-        ("google/main.tf", "on_failure = \"DO_NOTHING\""),
     ] {
         // `tofu fmt` aligns the values with spaces.
         let words = Vec::from_iter(read(&format!("cloud/{file}")).split_whitespace()).join(" ");
