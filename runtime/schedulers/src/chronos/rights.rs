@@ -93,9 +93,8 @@ impl Api {
             .map_err(|refusal| forbidden(refusal.message))
     }
 
-    /// Checks that the caller may define what this job runs, and that all nodes would enforce it.
-    pub(super) fn check_job(&self, job: &Job) -> Result<(), Refusal> {
-        self.require(Action::UpdateJobs, &job.name)?;
+    /// Checks that all nodes would enforce this job's segments.
+    pub(super) fn check_segments(&self, job: &Job) -> Result<(), Refusal> {
         if !job.segments.is_empty() && self.instance.status().has_nodes_before(wire::OF_0_4 + 1) {
             return Err(Refusal::from(format!(
                 "job {} cannot have segments while a node of release 0.4.0 would ignore them. \
@@ -103,6 +102,12 @@ impl Api {
                 job.name
             )));
         }
+        Ok(())
+    }
+
+    /// Checks that the caller may define what this job runs.
+    pub(super) fn check_job(&self, job: &Job) -> Result<(), Refusal> {
+        self.require(Action::UpdateJobs, &job.name)?;
         if self.caller.rights().is_admin() {
             return Ok(());
         }
@@ -186,6 +191,9 @@ impl Api {
 
     /// Checks that the caller may make this request.
     pub(super) async fn check(&self, request: &Request) -> Result<(), Refusal> {
+        if let Request::Post(posts) = request {
+            (posts.iter()).try_for_each(|post| self.check_segments(&post.job))?;
+        }
         if self.caller.is_open() {
             return Ok(());
         }

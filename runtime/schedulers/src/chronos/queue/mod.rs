@@ -122,6 +122,7 @@ async fn submit(api: &Api, body: Bytes, is_dry_run: bool) -> Result<Response, Re
         api.caller.audit_only_refusals();
     }
     checked?;
+    api.check_segments(&posted.job)?;
     api.check_mounts(&posted.job).await?;
     let submission = posted.submission(owner(&api.caller, &posted)?);
     submission.validate()?;
