@@ -381,6 +381,26 @@ impl Cluster {
         self.offers.insert(offer.id.clone(), offer);
     }
 
+    /// Removes an offer that has ended, and counts its resources as free until its agent is read
+    /// again. Otherwise they would look used, and a plan could be refused for lack of room.
+    pub fn end_offer(&mut self, id: &str) -> Option<Offer> {
+        let offer = self.remove_offer(id)?;
+        if let Some(mut agent) = self.agents.get(&offer.agent_id).cloned() {
+            agent.free += offer.resources;
+            self.put_agent(agent);
+        }
+        Some(offer)
+    }
+
+    /// Adds an offer that was made after its agent was read, and takes it from what is free there.
+    pub fn begin_offer(&mut self, offer: Offer) {
+        if let Some(mut agent) = self.agents.get(&offer.agent_id).cloned() {
+            agent.free = agent.free.without(&offer.resources);
+            self.put_agent(agent);
+        }
+        self.put_offer(offer);
+    }
+
     pub fn remove_offer(&mut self, id: &str) -> Option<Offer> {
         let offer = self.offers.remove(id)?;
         self.totals.offered -= offer.resources;

@@ -45,6 +45,20 @@ fn check(cluster: &Cluster) {
 }
 
 #[test]
+fn an_offer_never_looks_used_before_its_agent_is_read_again() {
+    let mut cluster = sample::cluster(Size::Small);
+    let offer = cluster.offers().values().next().unwrap().clone();
+    let used = |cluster: &Cluster| cluster.used_on(cluster.agent(&offer.agent_id).unwrap());
+    let before = used(&cluster);
+    cluster.end_offer(&offer.id);
+    assert_eq!(used(&cluster), before);
+    check(&cluster);
+    cluster.begin_offer(offer.clone());
+    assert_eq!(used(&cluster), before);
+    check(&cluster);
+}
+
+#[test]
 fn sums_follow_each_change() {
     let mut cluster = sample::cluster(Size::Small);
     check(&cluster);

@@ -409,13 +409,13 @@ impl Updater {
             .collect();
         let mut agents = BTreeSet::new();
         for id in old {
-            let removed = cluster.remove_offer(&id);
+            let removed = cluster.end_offer(&id);
             let agent = removed.and_then(|offer| AgentId::new(&offer.agent_id).ok());
             agents.extend(agent);
         }
         for (offer, made_at) in offers {
             if !cluster.offers().contains_key(offer.id.as_str()) {
-                cluster.put_offer(copy::offer(offer, moment(*made_at), &mut self.strings));
+                cluster.begin_offer(copy::offer(offer, moment(*made_at), &mut self.strings));
                 agents.insert(offer.agent_id.clone());
             }
         }
