@@ -247,46 +247,51 @@ fn networks(draft: &Draft, cx: &mut Context<'_>) -> Result<Vec<String>, Remark> 
         names.push("default".into());
     }
     for name in &names {
-        let Some(network) = cx.model.root.get("networks").and_then(|all| all.get(name)) else {
-            continue;
-        };
-        network.only_keys(&[
-            "name",
-            "driver",
-            "driver_opts",
-            "attachable",
-            "enable_ipv4",
-            "enable_ipv6",
-            "external",
-            "ipam",
-            "internal",
-            "labels",
-        ])?;
-        super::keys::ignore_labels(network, cx);
-        for (key, node) in network
-            .settings()?
-            .into_iter()
-            .filter(|(_, node)| !node.is_unset())
-        {
-            match key {
-                "internal" => cx.refusals.push(node.remark(
-                    "is not enforced, so its services could reach the internet. \
-                                 Remove it to accept that",
-                )),
-                "external" => cx.note(
-                    node,
-                    "is ignored: only this project's services are connected. For a proxy, use \
-                     --domain, and for another project, allowFrom in x-tepui",
-                ),
-                "ipam" | "driver_opts" | "enable_ipv4" | "enable_ipv6" | "attachable" | "name" => {
-                    ignore(node, "the project is on the cluster network", cx);
-                }
-                "driver" if !matches!(node.text()?, "bridge" | "overlay") => {
-                    ignore(node, "the project is on the cluster network", cx);
-                }
-                _ => {}
-            }
+        if let Some(network) = cx.model.root.get("networks").and_then(|all| all.get(name)) {
+            check_declaration(network, cx)?;
         }
     }
     Ok(names)
+}
+
+/// Checks an entry of the top-level `networks`.
+fn check_declaration(network: &Node, cx: &mut Context<'_>) -> Result<(), Remark> {
+    network.only_keys(&[
+        "name",
+        "driver",
+        "driver_opts",
+        "attachable",
+        "enable_ipv4",
+        "enable_ipv6",
+        "external",
+        "ipam",
+        "internal",
+        "labels",
+    ])?;
+    super::keys::ignore_labels(network, cx);
+    for (key, node) in network
+        .settings()?
+        .into_iter()
+        .filter(|(_, node)| !node.is_unset())
+    {
+        match key {
+            "internal" => cx.refusals.push(node.remark(
+                "is not enforced, so its services could reach the internet. \
+                             Remove it to accept that",
+            )),
+            "external" => cx.note(
+                node,
+                "is ignored: only this project's services are connected. For a proxy, use \
+                 --domain, and for another project, allowFrom in x-tepui",
+            ),
+            "ipam" | "driver_opts" | "enable_ipv4" | "enable_ipv6" | "attachable" | "name" => {
+                ignore(node, "the project is on the cluster network", cx);
+            }
+            "driver" if !matches!(node.text()?, "bridge" | "overlay") => {
+                ignore(node, "the project is on the cluster network", cx);
+            }
+            _ => {}
+        }
+    }
+    Ok(())
 }
