@@ -83,6 +83,9 @@ pub(super) fn new_app(written: &Value, old: Option<&App>) -> Option<App> {
 pub(super) fn settings(app: &App, written: &Value) -> Value {
     let all = tepui_formats::write_app(app);
     let mut settings = definition(all.clone());
+    // How a response spells the same conventions depends on the app's other settings.
+    let is_of_mesos = app.conventions() == Conventions::Mesos;
+    settings["conventions"] = Value::from(is_of_mesos.then(|| Conventions::Mesos.name()));
     for (older, newer) in [("uris", "fetch"), ("ports", "portDefinitions")] {
         if !written[older].is_null() && written[newer].is_null() {
             settings[older] = all[older].clone();

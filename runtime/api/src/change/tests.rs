@@ -92,6 +92,20 @@ fn the_parameters_of_an_added_or_removed_container_stay_hidden() {
 }
 
 #[test]
+fn an_option_changes_no_conventions() {
+    let long = json!({ "container": { "type": "MESOS", "docker": { "image": "web" } } });
+    for old in [json!({ "image": "web" }), long] {
+        let mut new = old.clone();
+        new["readOnly"] = json!(true);
+        for listed in [changes(&old, &new), changes(&new, &old)] {
+            let listed = listed.concat();
+            assert!(listed.contains("readOnly"), "{listed}");
+            assert!(!listed.contains("conventions"), "{listed}");
+        }
+    }
+}
+
+#[test]
 fn a_file_that_omits_the_conventions_keeps_them() {
     let old = json!({ "image": "web", "conventions": "mesos" });
     assert_eq!(changes(&old, &json!({ "image": "web" })), [""; 0]);

@@ -10,6 +10,7 @@ use tepui_core::time::Wall;
 use tepui_http::secure;
 use tepui_security::api::{self, Whoami};
 use tepui_services::App;
+use tepui_workload::Conventions;
 
 const DEFAULT_CPUS: f64 = 0.1;
 const DEFAULT_MEM: f64 = 128.0;
@@ -105,6 +106,7 @@ fn of_app(name: &str, app: App, has_mounts: bool) -> Value {
     }
     job.environment = app.env.into_iter().collect();
     job.secrets = app.secrets;
+    job.conventions = app.conventions.filter(|own| *own == Conventions::Mesos);
     job.container = app.container;
     if let Some(container) = &mut job.container {
         // The command takes the place of the app's program, and gets none of its volumes.
@@ -260,6 +262,15 @@ mod tests {
         assert_eq!(mounted(plain("a")), ["/shop/data"]);
         assert_eq!(mounted(of_app("a", app.clone(), false)), ["/shop/data"]);
         assert_eq!(mounted(of_app("a", app, true)), ["/shop/up", "/shop/data"]);
+    }
+
+    #[test]
+    fn a_command_has_the_conventions_of_its_app() {
+        for (given, expected) in [("mesos", json!("mesos")), ("inherit", Value::Null)] {
+            let app = json!({ "id": "/web", "image": "web", "conventions": given });
+            let app = tepui_formats::apps(&app).unwrap().remove(0);
+            assert_eq!(of_app("a", app, false)["conventions"], expected);
+        }
     }
 
     #[test]
