@@ -41,7 +41,11 @@ pub(crate) fn is_pod(definition: &Value) -> bool {
 pub(crate) fn version(id: &str, version: &str, is_pod: bool) -> Call {
     Call::get(match is_pod {
         true => format!("{}::versions/{}", path("pods", id), encoded(version)),
-        false => format!("{}/versions/{}", path("apps", id), encoded(version)),
+        false => format!(
+            "{}/versions/{}?embed=tepui",
+            path("apps", id),
+            encoded(version)
+        ),
     })
 }
 

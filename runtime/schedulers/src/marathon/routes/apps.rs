@@ -18,6 +18,7 @@ use tepui_core::access::Action;
 use tepui_formats::marathon::read::{self, Problems};
 use tepui_process::access::Caller;
 use tepui_services::{App, AppView, Change, Mode, Request, RoutingAlert, Version};
+use tepui_workload::Conventions;
 
 /// The query parameters that filter a list of apps.
 struct Filter {
@@ -292,7 +293,11 @@ pub async fn version(call: &Call, id: &str, version: &str) -> Answer {
     let definition = call
         .read(move |services, _| services.app_at(&id, version))
         .await??;
+    let with_tepui = Embed::default().with(&call.query).tepui;
     Ok(json(write::object(|json| {
         write::app::definition(json, &definition);
+        // Tepui's other settings are in labels, but this one has none.
+        let conventions = definition.app.conventions.filter(|_| with_tepui);
+        json.put_some("conventions", conventions.map(Conventions::name));
     })))
 }

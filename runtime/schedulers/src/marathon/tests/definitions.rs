@@ -267,3 +267,15 @@ async fn secrets_are_shown_as_posted_and_survive_partial_updates() {
         assert_eq!(shown.pointer(path), app.pointer(path));
     }
 }
+
+#[tokio::test]
+async fn an_earlier_version_shows_its_conventions_only_to_tepui() {
+    let api = Api::start();
+    let app = json!({ "id": "/web", "image": "web", "conventions": "mesos" });
+    let created = api.expect(201, "POST /v2/apps", &app).await;
+    let version = created["version"].as_str().unwrap();
+    let path = format!("/v2/apps/web/versions/{version}");
+    assert!(api.get(&path).await["conventions"].is_null());
+    let shown = api.get(&format!("{path}?embed=tepui")).await;
+    assert_eq!(shown["conventions"], "mesos");
+}
