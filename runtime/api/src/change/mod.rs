@@ -17,6 +17,7 @@ mod separation;
 #[cfg(test)]
 mod tests;
 mod volumes;
+pub mod words;
 
 pub use compare::job_basis;
 pub(crate) use plan::Plan;

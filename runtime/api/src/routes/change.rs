@@ -3,8 +3,10 @@
 
 use super::{Body, Method};
 use crate::answer::{Context, Parameters, Refusal, Stop};
-use crate::change::{Change, Done, Planned};
+use crate::change::{Change, Done, Planned, words};
+use crate::error::Mismatch;
 use crate::schedulers::Connection;
+use crate::schedulers::protocol::{Order, Outcome, Plan};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -128,6 +130,9 @@ pub fn apply(context: &Context<'_>, request: &ChangeRequest) -> Result<Changed, 
     let ChangeRequest { change, options } = request;
     change.allowed(context)?;
     let to = &mut Connection::to(context, change.api(), &options.framework)?;
+    if change.is_converted() {
+        return forward(context, request, to);
+    }
     let mut plan = change.plan(to, options.force)?;
     let is_repeated = plan.is_repeated();
     let preview = &mut plan.planned.preview;
@@ -150,5 +155,59 @@ pub fn apply(context: &Context<'_>, request: &ChangeRequest) -> Result<Changed, 
             Err(Refusal::Unconfirmed(mismatch, Box::new(plan.planned.preview)).into())
         }
         _ => Ok(Changed::Planned(Box::new(plan.planned))),
+    }
+}
+
+fn forward(
+    context: &Context<'_>,
+    request: &ChangeRequest,
+    to: &mut Connection<'_>,
+) -> Result<Changed, Stop> {
+    let ChangeRequest { change, options } = request;
+    let order = Order {
+        changes: vec![change.clone()],
+        force: options.force,
+        start_empty: options.start_empty.clone(),
+        basis: Some(options.expect.clone()).filter(|expect| !expect.is_empty()),
+        key: None,
+    };
+    let worded = |plan: &Plan, to: &Connection<'_>| {
+        let mut planned = words::preview(&order, plan, to);
+        planned.preview.page = change.page(to.scheduler(), planned.only_adds);
+        planned
+    };
+    let unconfirmed = |mismatch, mut planned: Planned| {
+        planned.preview.add_room(context)?;
+        Err(Refusal::Unconfirmed(mismatch, Box::new(planned.preview)).into())
+    };
+    if options.dry_run {
+        let mut planned = worded(&to.plan(&order)?, to);
+        if !options.earlier.is_empty() {
+            planned.preview.ask_after(options.earlier.clone());
+        }
+        planned.preview.add_room(context)?;
+        return Ok(Changed::Planned(Box::new(planned)));
+    }
+    if let Some(typed) = &options.typed {
+        match to.plan(&order).map(|plan| worded(&plan, to)) {
+            Ok(planned) if planned.preview.mismatch("", Some(typed)).is_some() => {
+                return unconfirmed(Mismatch::WrongName, planned);
+            }
+            // The first of two clicks may have removed the object. The key then finds its result.
+            Err(Stop::Refused(Refusal::NotFound(..))) if order.basis.is_some() => {}
+            other => drop(other?),
+        }
+    }
+    let planned = match to.apply(&order)? {
+        Outcome::Applied(done) => return Ok(Changed::Done(*done)),
+        Outcome::Unconfirmed(plan) => worded(&plan, to),
+    };
+    let is_current = planned.preview.mismatch(&options.expect, None).is_none();
+    match planned.preview.missing_order(&options.start_empty) {
+        Some(text) if is_current => {
+            let text = format!("{text} In the API, that is the field `start_empty`.");
+            Err(Refusal::Rejected(text).into())
+        }
+        _ => unconfirmed(Mismatch::Outdated, planned),
     }
 }

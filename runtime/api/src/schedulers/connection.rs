@@ -363,9 +363,9 @@ impl<'a> Connection<'a> {
         };
         self.replies = later;
         let replies = replies.iter().zip(&calls).map(|(reply, call)| {
-            let next = match call.done {
-                Some(_) => "The change may have been applied: check before you try again.",
-                None => "Its tasks keep running. Check that one of its instances is running.",
+            let next = match call.done.is_some() || call.applies() {
+                true => "The change may have been applied: check before you try again.",
+                false => "Its tasks keep running. Check that one of its instances is running.",
             };
             let failed = |why| {
                 Refusal::SchedulerUnreachable(format!("{name} does not answer: {why}. {next}"))

@@ -22,6 +22,7 @@ pub mod network;
 mod notices;
 pub mod operations;
 pub(crate) mod pods;
+pub mod protocol;
 pub mod queue;
 pub(crate) mod report;
 pub(crate) mod rollout;

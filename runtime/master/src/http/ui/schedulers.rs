@@ -63,17 +63,8 @@ pub(crate) async fn call(
             let reply = exchange(&calls.address, &caller, call, login.as_ref());
             let reply = tokio::time::timeout_at(end, reply).await;
             let reply = reply.unwrap_or_else(|_| Err(format!("{} is unresponsive", calls.address)));
-            let succeeded = matches!(
-                reply,
-                Ok(Reply {
-                    status: 200..300,
-                    ..
-                })
-            );
-            if let Some(done) = &call.done
-                && succeeded
-            {
-                audit::record(&mirror, &actor, done);
+            if let Some(event) = reply.as_ref().ok().and_then(|reply| call.event(reply)) {
+                audit::record(&mirror, &actor, &event);
             }
             replies.push(reply);
         }

@@ -70,6 +70,8 @@ pub enum Route {
     Ping,
     Metrics,
     Prometheus,
+    /// A request of the masters, with the last part of its path.
+    Native(String),
 }
 
 /// The part of a pod that a URL path addresses, with the text that follows `::` after the pod's id.
@@ -97,6 +99,7 @@ impl Route {
             ["ping"] => Route::Ping,
             ["metrics"] => Route::Metrics,
             ["metrics", "prometheus"] => Route::Prometheus,
+            ["tepui", "v1", name] => Route::Native((*name).to_owned()),
             ["v2", "apps", rest @ ..] => Route::of_apps(rest),
             ["v2", "groups", rest @ ..] => Route::of_groups(rest),
             ["v2", "tasks"] => Route::Tasks,
@@ -243,6 +246,7 @@ impl Route {
             | Route::Pods
             | Route::Volumes
             | Route::Backups
+            | Route::Native(_)
             | Route::Operations => "GET, HEAD, POST",
             Route::Subscriptions => "GET, HEAD, POST, DELETE",
             _ => "GET, HEAD",

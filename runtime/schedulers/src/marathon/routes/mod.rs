@@ -15,6 +15,7 @@ mod hosts;
 mod instance;
 mod metrics;
 mod named;
+mod native;
 mod network;
 mod operations;
 mod pending;
@@ -133,6 +134,8 @@ async fn on_leader(State(api): State<Arc<Api>>, head: Parts, body: Bytes) -> Ans
     };
     let call = &Call::new(api, head, body);
     match (method.as_str(), &route) {
+        ("GET", Route::Native(name)) => native::answer(call, name).await,
+        ("POST", Route::Native(name)) => native::order(call, name).await,
         ("GET", Route::Apps) => apps::list(call, "/", "apps").await,
         ("GET", Route::AppsBelow(id) | Route::GroupApps(id)) => apps::list(call, id, "*").await,
         ("POST", Route::Apps) => apps::create(call).await,

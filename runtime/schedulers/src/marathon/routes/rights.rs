@@ -20,7 +20,7 @@ use tepui_services::{Affected, Change, Group, PathId, Selection};
 use tepui_workload::TaskSpec;
 
 /// One example path for each [`Route`], for the server's list of routes.
-pub const PATHS: [&str; 60] = [
+pub const PATHS: [&str; 61] = [
     "/v2/apps",
     "/v2/apps/{id}",
     "/v2/apps/{id}/*",
@@ -81,6 +81,7 @@ pub const PATHS: [&str; 60] = [
     "/ping",
     "/metrics",
     "/metrics/prometheus",
+    "/tepui/v1/{name}",
 ];
 
 /// The permission that the request gate requires. [`Call::check`] and the handlers check the
@@ -162,6 +163,7 @@ pub fn need(head: &Parts) -> Option<Need> {
         | Route::Events
         | Route::Pods
         | Route::PodStatuses
+        | Route::Native(_)
         | Route::Pod(..) => match reads {
             true => Need::Partly(Action::ViewApps),
             // Require only the permission to kill tasks here, because every other permission that

@@ -1,0 +1,26 @@
+//! Puts the schedulers' plans into words, for the command line and the web UI alike.
+
+pub mod apps;
+pub mod jobs;
+pub mod routing;
+pub mod volumes;
+
+use super::{Change, Planned};
+use crate::schedulers::Connection;
+use crate::schedulers::protocol::{Order, Plan};
+
+/// The preview of `order`. Its `expect` is the plan's basis.
+pub(crate) fn preview(order: &Order, plan: &Plan, to: &Connection<'_>) -> Planned {
+    match plan {
+        Plan::Apps(plan) => apps::preview(order, plan, to),
+        Plan::Jobs(plan) => jobs::preview(order, plan, to),
+        Plan::Routing(plan) => routing::preview(order, plan, to),
+        Plan::Volumes(plan) => volumes::preview(order, plan, to),
+    }
+}
+
+impl Change {
+    pub(crate) fn is_converted(&self) -> bool {
+        apps::takes(self) || jobs::takes(self) || routing::takes(self) || volumes::takes(self)
+    }
+}

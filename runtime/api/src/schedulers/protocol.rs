@@ -1,0 +1,120 @@
+//! The protocol between a master and a scheduler of the same release.
+//!
+//! | request | carries | answer |
+//! |---|---|---|
+//! | `GET /tepui/v1/NAME?q=JSON` | a [`Question`] | its [`Question::Answer`] |
+//! | `POST /tepui/v1/plan` | an [`Order`] | a [`Plan`] |
+//! | `POST /tepui/v1/apply` | an [`Order`] | an [`Outcome`] |
+//!
+//! A refusal has a status of 400 or more, and a `message`.
+
+use super::{Call, Connection, Reply, Stop, with_query};
+use crate::change::{Change, Done, words};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+/// The start of every path.
+pub const PREFIX: &str = "/tepui/v1/";
+
+/// The name of the route that plans an [`Order`].
+pub const PLAN: &str = "plan";
+
+/// The name of the route that applies an [`Order`].
+pub const APPLY: &str = "apply";
+
+/// The parameter that holds a [`Question`].
+pub const QUESTION: &str = "q";
+
+/// A request that only reads.
+pub trait Question: Serialize + DeserializeOwned {
+    /// The last part of its path.
+    const NAME: &'static str;
+
+    type Answer: Serialize + DeserializeOwned;
+}
+
+/// Changes that one scheduler plans together, and applies in one step.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Order {
+    pub changes: Vec<Change>,
+    /// Whether the changes may replace a deployment that is under way.
+    pub force: bool,
+    /// The volumes that may start empty, although the changes leave data behind.
+    pub start_empty: Vec<String>,
+    /// The basis of the plan that the user has confirmed.
+    pub basis: Option<String>,
+    /// An order with the key of an earlier one gets that one's result, and changes nothing.
+    pub key: Option<String>,
+}
+
+/// What an [`Order`] would do. It has no secret value.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Plan {
+    Apps(Box<words::apps::Plan>),
+    Jobs(Box<words::jobs::Plan>),
+    Routing(Box<words::routing::Plan>),
+    Volumes(Box<words::volumes::Plan>),
+}
+
+/// The result of applying an [`Order`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Outcome {
+    Applied(Box<Done>),
+    /// Nothing has changed, because the order's basis no longer holds, or its `start_empty` lacks a
+    /// volume. This is the current plan.
+    Unconfirmed(Plan),
+}
+
+fn json(value: &impl Serialize) -> String {
+    serde_json::to_string(value).expect("the protocol's maps have keys of text")
+}
+
+impl Call {
+    pub fn question<Q: Question>(question: &Q) -> Call {
+        let path = format!("{PREFIX}{}", Q::NAME);
+        Call::get(with_query(&path, &[(QUESTION, &json(question))]))
+    }
+
+    fn order(route: &str, order: &Order) -> Call {
+        Call {
+            body: json(order),
+            ..Call::new("POST", format!("{PREFIX}{route}"), None)
+        }
+    }
+
+    /// Whether this call applies an [`Order`].
+    #[must_use]
+    pub fn applies(&self) -> bool {
+        self.path.strip_prefix(PREFIX) == Some(APPLY)
+    }
+
+    /// The timeline's sentence about this call, if it has changed something.
+    #[must_use]
+    pub fn event(&self, reply: &Reply) -> Option<String> {
+        if !self.applies() {
+            return self.done.clone().filter(|_| reply.is_success());
+        }
+        match reply.read() {
+            Ok(Outcome::Applied(done)) if !done.repeated => Some(done.done),
+            _ => None,
+        }
+    }
+}
+
+impl Connection<'_> {
+    pub fn query<Q: Question>(&mut self, question: &Q) -> Result<Q::Answer, Stop> {
+        let [reply] = self.ask([Call::question(question)])?;
+        Ok(reply.read()?)
+    }
+
+    pub fn plan(&mut self, order: &Order) -> Result<Plan, Stop> {
+        let [reply] = self.ask([Call::order(PLAN, order)])?;
+        Ok(reply.read()?)
+    }
+
+    pub fn apply(&mut self, order: &Order) -> Result<Outcome, Stop> {
+        let [reply] = self.ask([Call::order(APPLY, order)])?;
+        Ok(reply.read()?)
+    }
+}
