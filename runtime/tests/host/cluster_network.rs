@@ -45,7 +45,7 @@ fn a_disabled_network_stays_until_its_last_container_has_ended() {
 }
 
 fn disable_and_enable(mesh: &Mesh) {
-    let namespace = mesh.cluster.network.as_ref().unwrap().node(0);
+    let namespace = mesh.cluster.builder.network.as_ref().unwrap().node(0);
     let has_device = || {
         let show = || {
             Command::new("ip")

@@ -27,7 +27,7 @@ const BROKEN_IP: &str = r#"mkdir /run/bin
     chmod 755 /run/bin/ip; export PATH=/run/bin:$PATH"#;
 
 fn namespace(cluster: &SecureCluster, host: usize) -> Namespace {
-    cluster.network.as_ref().unwrap().node(host).clone()
+    cluster.builder.network.as_ref().unwrap().node(host).clone()
 }
 
 fn shell(namespace: &Namespace, script: &str) -> String {
@@ -173,7 +173,7 @@ fn on_the_cluster_network(mesh: &mut Mesh) {
         json!({ "name": "_cluster", "labels": group }),
     );
     let ip = &mesh.cluster.hosts[0].ip;
-    let hub = mesh.cluster.network.as_ref().unwrap().hub();
+    let hub = mesh.cluster.builder.network.as_ref().unwrap().hub();
     until_connects(hub, ip, public);
     assert!(!connects(hub, ip, internal));
     until_connects(&mesh.instances("/client")[0].namespace, ip, internal);
@@ -196,7 +196,7 @@ fn the_short_port_is_internal_in_a_new_cluster() {
             let port = tasks["tasks"][0]["ports"][0].as_u64().unwrap() as u16;
             let ip = &mesh.cluster.hosts[0].ip;
             until_connects(&namespace(&mesh.cluster, 0), ip, port);
-            let stranger = mesh.cluster.network.as_ref().unwrap().hub();
+            let stranger = mesh.cluster.builder.network.as_ref().unwrap().hub();
             assert!(!connects(stranger, ip, port));
         });
     }
@@ -233,7 +233,7 @@ fn a_long_mapping_is_internal_unless_it_is_fixed_or_opened() {
             let tasks = mesh.get("/v2/apps/web/tasks");
             let port = |index: usize| tasks["tasks"][0]["ports"][index].as_u64().unwrap() as u16;
             let ip = &mesh.cluster.hosts[0].ip;
-            let stranger = mesh.cluster.network.as_ref().unwrap().hub();
+            let stranger = mesh.cluster.builder.network.as_ref().unwrap().hub();
             until_connects(stranger, ip, port(1));
             until_connects(stranger, ip, port(2));
             assert!(!connects(stranger, ip, port(0)));

@@ -56,13 +56,13 @@ fn cut_and_heal(mut cluster: Cluster, ways: &[(usize, usize)]) -> std::io::Resul
         linked.then_some(())
     };
     until("all masters are linked", || all_linked(&cluster));
-    cluster.network.as_mut().unwrap().cut(ways)?;
+    cluster.builder.network.as_mut().unwrap().cut(ways)?;
     // Without Tepui's TCP timeouts, the kernel would retransmit for 15 minutes at growing
     // intervals, and could take as long again to notice that the network is back.
     until("the dead links of master 1 are given up", || {
         (links(&cluster, 0) == 0).then_some(())
     });
-    cluster.network.as_mut().unwrap().heal(ways)?;
+    cluster.builder.network.as_mut().unwrap().heal(ways)?;
     until("all masters are linked again", || all_linked(&cluster));
     let leader = cluster.leader();
     cluster.until_replicated();
@@ -89,7 +89,7 @@ fn strand(mut cluster: Cluster) -> std::io::Result<()> {
     cluster.add_agent(&[]);
     let first = cluster.until_agents();
     let ways = [(first, MASTERS), (MASTERS, first)];
-    cluster.network.as_mut().unwrap().cut(&ways)?;
+    cluster.builder.network.as_mut().unwrap().cut(&ways)?;
     until("another master leads", || {
         (cluster.leader() != first).then_some(())
     });

@@ -1,12 +1,13 @@
 //! The cluster of a test: masters, agents and schedulers, each a process that the test can kill.
 
 use super::{Directory, Running, free_ports, free_stretch, http_json, tepui, until};
-use crate::network::{Namespace, Network, open_to_network};
+use crate::network::{Namespace, Network};
 use crate::node::Node;
 use serde_json::Value;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
+use tepui_harness::builder::{self, Builder, Host};
 
 /// How many ports an agent offers, unless the test names its resources.
 const AGENT_PORTS: u16 = 50;
@@ -22,9 +23,8 @@ pub struct Cluster {
     pub masters: Vec<Node>,
     /// Extra flags for the masters that [`Cluster::start_master`] starts from now on.
     pub master_flags: Vec<String>,
-    /// If set, each node has its own network namespace, and the test must run in the network's hub
-    /// namespace.
-    pub network: Option<Network>,
+    /// If it has a network, the test must run in that network's hub namespace.
+    pub builder: Builder,
     /// Dropped last, because dropping it also kills the tasks.
     directory: Directory,
 }
@@ -59,25 +59,15 @@ impl Cluster {
             agents: Vec::new(),
             masters: Vec::new(),
             master_flags: Vec::new(),
-            network,
+            builder: Builder::new(network),
             directory: Directory::new(),
         };
         for index in 0..masters {
-            let (address, namespace) = cluster.add_host();
-            let mut node = Node::new(tepui(), &address, &cluster.work_dir("master", index));
-            node.namespace = namespace;
+            let host = cluster.builder.add_host().unwrap();
+            let node = host.node(tepui(), &cluster.work_dir("master", index));
             cluster.masters.push(node);
         }
         cluster
-    }
-
-    fn add_host(&mut self) -> (String, Option<Namespace>) {
-        let Some(network) = &mut self.network else {
-            return (free_address(), None);
-        };
-        let address = format!("{}:{}", network.add().unwrap(), free_ports(1)[0]);
-        let index = self.masters.len() + self.agents.len();
-        (address, Some(network.node(index).clone()))
     }
 
     /// The usual work directory of the `master` or `agent` with this index.
@@ -103,25 +93,22 @@ impl Cluster {
     /// are in `ids`, and is omitted if `ids` is empty.
     pub fn start_master(&mut self, index: usize, ids: &[usize], work_dir: &Path) {
         let mut command = tepui();
-        command.arg("master").args(&self.master_flags);
         // A test that shortens the pings wants to lose an agent, which may be its only one.
         let sets_pings = |flag: &String| flag.starts_with("--agent_ping_timeout");
         if self.master_flags.iter().any(sets_pings) {
             command.env("TEPUI_MASS_FAILURE_TIMEOUT", "none");
         }
-        if !ids.is_empty() {
-            command.arg(format!("--id={}", index + 1));
-            command.arg(format!("--masters={}", self.members(ids)));
-        }
+        let members = self.members(ids);
+        let member = (!ids.is_empty()).then_some((index + 1, &*members));
         let node = &mut self.masters[index];
-        node.command = Node::daemon(command, &node.api.0, work_dir).command;
+        let master = Host::at(&node.api.0).master(command, &self.master_flags, member, work_dir);
+        node.command = master.command;
         node.start();
     }
 
     /// The masters of these ids, as `--masters` names them.
     pub fn members(&self, ids: &[usize]) -> String {
-        let member = |id: &usize| format!("{id}={}", self.address(id - 1));
-        ids.iter().map(member).collect::<Vec<_>>().join(",")
+        builder::members(ids.iter().map(|id| (*id, self.address(id - 1))))
     }
 
     /// Starts an agent, and waits until it is registered. Without `--resources` it has 8 CPUs,
@@ -132,7 +119,7 @@ impl Cluster {
 
     /// As [`Cluster::add_agent`]. `adapt` changes the command that starts the agent.
     pub fn add_agent_with(&mut self, adapt: impl FnOnce(Command) -> Command, flags: &[&str]) {
-        let (address, namespace) = self.add_host();
+        let Host { address, namespace } = self.builder.add_host().unwrap();
         let mut node = self.agent_node(&address, self.agents.len(), flags);
         if !flags.iter().any(|flag| flag.starts_with("--resources")) {
             let first = free_stretch(AGENT_PORTS);
@@ -171,17 +158,14 @@ impl Cluster {
     /// An agent that is not started. Unless the flags say otherwise, it has the cluster's masters,
     /// and the work directory of this index.
     pub fn agent_node(&self, address: &str, index: usize, flags: &[&str]) -> Node {
-        let mut command = tepui();
-        command.arg("agent").args(flags);
-        if !flags.iter().any(|flag| flag.starts_with("--master=")) {
-            command.arg(self.master_flag());
-        }
+        let mut flags = flags.to_vec();
         let has = |name: &str| flags.iter().any(|flag| flag.starts_with(name));
         // A test that names an engine wants its tasks to run there.
         if has("--docker_socket=") && !has("--containerizers=") {
-            command.arg("--containerizers=docker,mesos");
+            flags.push("--containerizers=docker,mesos");
         }
-        Node::daemon(command, address, &self.work_dir("agent", index))
+        let work_dir = self.work_dir("agent", index);
+        Host::at(address).agent(tepui(), &flags, &self.addresses(), &work_dir)
     }
 
     /// Starts `tepui service` with extra flags, and waits until it reports a leader.
@@ -202,15 +186,11 @@ impl Cluster {
         namespace: Option<Namespace>,
         flags: &[&str],
     ) -> Node {
-        let (ip, port) = address.split_once(':').unwrap();
-        let mut command = tepui();
-        command.arg(kind).arg(self.master_flag()).args(flags);
-        command.arg(format!("--http_port={port}"));
-        if namespace.is_some() {
-            open_to_network(command.arg(format!("--http_address={ip}")));
-        }
-        let mut node = Node::new(command, address, &self.path(format!("{kind}-{port}")));
-        node.namespace = namespace;
+        let (_, port) = address.split_once(':').unwrap();
+        let work_dir = self.path(format!("{kind}-{port}"));
+        let address = address.to_owned();
+        let host = Host { address, namespace };
+        let mut node = host.scheduler(tepui(), (kind, flags), &self.addresses(), &work_dir);
         node.start();
         until("the instance names a leader", || {
             let ended = node.running.as_mut()?.child.try_wait().unwrap();
@@ -243,8 +223,11 @@ impl Cluster {
 
     /// The `--master` flag with the addresses of all masters.
     pub fn master_flag(&self) -> String {
-        let addresses: Vec<&str> = self.masters.iter().map(|node| &*node.api.0).collect();
-        format!("--master={}", addresses.join(","))
+        builder::master_flag(&self.addresses())
+    }
+
+    fn addresses(&self) -> Vec<String> {
+        self.masters.iter().map(|node| node.api.0.clone()).collect()
     }
 
     /// The JSON at a path of a master. `None` if the master was killed.

@@ -148,7 +148,13 @@ impl Mesh {
         let others = (0..self.cluster.hosts.len()).filter(|other| *other != host);
         let pairs = others.flat_map(|other| [(host, other), (other, host)]);
         let pairs: Vec<_> = pairs.collect();
-        self.cluster.network.as_mut().unwrap().cut(&pairs).unwrap();
+        self.cluster
+            .builder
+            .network
+            .as_mut()
+            .unwrap()
+            .cut(&pairs)
+            .unwrap();
     }
 }
 

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
+use tepui_harness::builder::Builder;
 
 /// How many ports an agent offers, unless the test names its resources.
 const AGENT_PORTS: u16 = 50;
@@ -112,9 +113,8 @@ pub struct SecureCluster {
     pub hosts: Vec<SecureHost>,
     /// A token of the principal `operator`, which has all permissions.
     pub token: String,
-    /// If set, each host has its own network namespace, and the test must run in the network's hub
-    /// namespace.
-    pub network: Option<Network>,
+    /// If it has a network, the test must run in that network's hub namespace.
+    pub builder: Builder,
     /// The test's temporary directory. It is the last field so that it is dropped last, because
     /// dropping it also kills the tasks.
     directory: Directory,
@@ -133,7 +133,7 @@ impl SecureCluster {
         SecureCluster {
             hosts: Vec::new(),
             token: String::new(),
-            network,
+            builder: Builder::new(network).secure(),
             directory: Directory::new(),
         }
     }
@@ -163,21 +163,16 @@ impl SecureCluster {
     /// Chooses the addresses and the directory of a new host, and returns its index.
     pub fn add_host(&mut self) -> usize {
         let index = self.hosts.len();
-        let (ip, ports) = match &mut self.network {
-            Some(network) => (network.add().unwrap(), vec![5050, 5051, 8080, 4400]),
-            None => (format!("127.0.0.{}", index + 1), free_ports(4)),
+        let host = self.builder.add_host_with(5050).unwrap();
+        let ports = match host.namespace {
+            Some(_) => vec![5051, 8080, 4400],
+            None => free_ports(3),
         };
-        let at = |part: usize| format!("{ip}:{}", ports[part]);
-        let mut node = Node::new(tepui(), &at(0), &self.path(format!("host-{}", index + 1)));
-        node.namespace = self.network.as_ref().map(|all| all.node(index).clone());
-        let master = at(0);
-        let agent = at(1);
-        let service = at(2);
-        let cron = at(3);
+        let [agent, service, cron] = [0, 1, 2].map(|part| format!("{}:{}", host.ip(), ports[part]));
         self.hosts.push(SecureHost {
-            node,
-            ip,
-            master,
+            node: host.node(tepui(), &self.path(format!("host-{}", index + 1))),
+            ip: host.ip().to_owned(),
+            master: host.address,
             agent,
             service,
             cron,

@@ -78,7 +78,7 @@ fn first_start(cluster: &mut SecureCluster) {
     publish(cluster);
     // This host cannot create a tunnel whose port is taken.
     let index = cluster.add_host();
-    let namespace = cluster.network.as_ref().unwrap().node(index);
+    let namespace = cluster.builder.network.as_ref().unwrap().node(index);
     let _taken = namespace.enter(|| UdpSocket::bind("0.0.0.0:4793")).unwrap();
     let token = cluster.new_token(&json!({ "purpose": "agent" }));
     let join = cluster.arguments(index, &["join", cluster.master(), &token], &[]);

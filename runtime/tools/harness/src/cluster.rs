@@ -4,12 +4,12 @@
 mod secure;
 mod wait;
 
+use crate::builder::{Builder, master_flag, members};
 use crate::client::Client;
 use crate::hosts::Hosts;
 use crate::network::Network;
 use crate::node::Node;
 use crate::node::Running;
-use crate::ports::free_ports;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
@@ -57,7 +57,7 @@ pub struct Plan {
 pub struct Cluster {
     plan: Plan,
     nodes: Vec<Node>,
-    network: Option<Network>,
+    builder: Builder,
     client: Client,
     hosts: Option<Hosts>,
 }
@@ -68,15 +68,7 @@ impl Cluster {
     /// # Errors
     /// When a process cannot be started.
     pub fn start(plan: Plan) -> io::Result<Cluster> {
-        let ports = free_ports(plan.masters + plan.agents)?;
-        // In a secure cluster, give each node its own IP address, so that no agent's certificate is
-        // valid for a master's address.
-        let host = |number: usize| plan.secure.map_or(1, |_| number);
-        let addresses: Vec<String> = (1..)
-            .zip(ports)
-            .map(|(n, port)| format!("127.0.0.{}:{port}", host(n)))
-            .collect();
-        Cluster::start_at(plan, &addresses, None)
+        Cluster::start_in(plan, None)
     }
 
     /// Starts all masters and agents of the plan, each in its own network namespace, so that
@@ -85,24 +77,22 @@ impl Cluster {
     /// # Errors
     /// When the host does not allow it, for example because this process is not root.
     pub fn start_apart(plan: Plan) -> io::Result<Cluster> {
-        let mut network = Network::new()?;
-        let mut addresses = Vec::new();
-        for index in 0..plan.masters + plan.agents {
-            let port = if index < plan.masters { 5050 } else { 5051 };
-            addresses.push(format!("{}:{port}", network.add()?));
-        }
-        Cluster::start_at(plan, &addresses, Some(network))
+        Cluster::start_in(plan, Some(Network::new()?))
     }
 
-    fn start_at(plan: Plan, addresses: &[String], network: Option<Network>) -> io::Result<Cluster> {
+    fn start_in(plan: Plan, network: Option<Network>) -> io::Result<Cluster> {
         let client = Client {
             from: network.as_ref().map(|network| network.hub().clone()),
             ..Client::default()
         };
+        let mut builder = match plan.secure {
+            Some(_) => Builder::new(network).secure(),
+            None => Builder::new(network),
+        };
         let mut cluster = Cluster {
-            nodes: nodes(&plan, addresses),
+            nodes: nodes(&plan, &mut builder)?,
             plan,
-            network,
+            builder,
             client,
             hosts: None,
         };
@@ -122,11 +112,11 @@ impl Cluster {
     pub fn add_scheduler(&mut self, resources: &str, command: &str) -> io::Result<usize> {
         let index = self.nodes.len();
         let name = format!("scheduler-{}", index + 1 - self.agents().end);
-        let address = self.network.as_mut().map(Network::add).transpose()?;
+        let host = self.builder.add_host()?;
         let ledger = self.plan.directory.join(name);
-        let mut process = self::command(&self.plan, "measure");
-        process.arg("scheduler").args([
-            format!("--master={}", self.masters().join(",")),
+        let mut process = tepui(&self.plan);
+        process.args(["measure", "scheduler"]).args([
+            master_flag(&self.masters()),
             format!("--ledger={}", ledger.display()),
             format!("--resources={resources}"),
             format!("--command={command}"),
@@ -137,8 +127,7 @@ impl Cluster {
         }
         // A scheduler reads its commands from standard input.
         process.stdin(Stdio::piped());
-        self.nodes
-            .push(Node::new(process, &address.unwrap_or_default(), &ledger));
+        self.nodes.push(host.node(process, &ledger));
         self.restart(index)?;
         Ok(index)
     }
@@ -194,8 +183,6 @@ impl Cluster {
     /// If the process cannot be started.
     pub fn restart(&mut self, index: usize) -> io::Result<()> {
         assert!(self.pid(index).is_none(), "{} runs", self.name(index));
-        let network = self.network.as_ref();
-        self.nodes[index].namespace = network.map(|network| network.node(index).clone());
         self.nodes[index].try_start()
     }
 
@@ -280,8 +267,7 @@ impl Cluster {
     /// # Errors
     /// When the cluster was not started with [`Cluster::start_apart`].
     pub fn network(&mut self) -> io::Result<&mut Network> {
-        let why = "the nodes share one network: start them with Cluster::start_apart";
-        self.network.as_mut().ok_or_else(|| io::Error::other(why))
+        self.builder.apart()
     }
 
     /// The client with which requests are sent to the nodes.
@@ -322,10 +308,36 @@ impl Cluster {
         self.plan.masters..self.plan.masters + self.plan.agents
     }
 
-    /// How many nodes there are.
-    #[must_use]
-    pub fn nodes(&self) -> usize {
-        self.nodes.len()
+    /// Describes the processes of all masters and agents.
+    fn nodes(plan: &Plan, builder: &mut Builder) -> io::Result<Vec<Node>> {
+        let mut hosts = Vec::new();
+        for index in 0..plan.masters + plan.agents {
+            let port = if index < plan.masters { 5050 } else { 5051 };
+            hosts.push(builder.add_host_with(port)?);
+        }
+        let (masters, agents) = hosts.split_at(plan.masters);
+        let addresses = Vec::from_iter(masters.iter().map(|host| host.address.clone()));
+        let members = members((1..).zip(addresses.iter().map(String::as_str)));
+        let mut nodes = Vec::new();
+
+        let mut flags = plan.master_flags.clone();
+        let state_dir = plan.directory.join("state");
+        flags.push(format!("--state_dir={}", state_dir.display()));
+        for (id, host) in (1..).zip(masters) {
+            let work_dir = plan.directory.join(format!("master-{id}"));
+            nodes.push(host.master(tepui(plan), &flags, Some((id, &members)), &work_dir));
+        }
+
+        let mut flags = vec![format!("--resources={}", plan.resources)];
+        // Allow tasks to run as root, because framework tests run their tasks as the user who runs the
+        // test, and that may be root.
+        flags.extend(["--kill_on_exit", "--task_users=root"].map(String::from));
+        flags.extend_from_slice(&plan.agent_flags);
+        for (id, host) in (1..).zip(agents) {
+            let work_dir = plan.directory.join(format!("agent-{id}"));
+            nodes.push(host.agent(tepui(plan), &flags, &addresses, &work_dir));
+        }
+        Ok(nodes)
     }
 
     /// A node's address.
@@ -374,9 +386,9 @@ impl Drop for Cluster {
 
 /// Builds a command that runs the binary in its own process group, so that Ctrl-C reaches only this
 /// program.
-fn command(plan: &Plan, role: &str) -> Command {
+fn tepui(plan: &Plan) -> Command {
     let mut command = Command::new(&plan.binary);
-    command.arg0("tepui").arg(role).process_group(0);
+    command.arg0("tepui").process_group(0);
     command.stdin(Stdio::null()).stdout(Stdio::null());
     command
 }

@@ -3,6 +3,7 @@
 //! `tepui measure` is built on this package, so the package is part of the binary. Code that only
 //! tests and reports use belongs in `tepui-testkit`, which re-exports these modules.
 
+pub mod builder;
 pub mod client;
 pub mod cluster;
 pub mod contain;

@@ -12,8 +12,9 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::{env, fs};
+use tepui_harness::builder::{self, Builder};
 use tepui_harness::cluster::own_binary;
-use tepui_harness::network::{Network, open_to_network};
+use tepui_harness::network::Network;
 use tepui_harness::node::Node;
 use tepui_sim::machine::Spec;
 use tepui_sim::scenario::Role;
@@ -75,36 +76,35 @@ impl Hosts {
         mount(tmpfs, "/sys/fs", tmpfs, flags, none)?;
         let network = Network::new();
         let needs = |error| io::Error::other(format!("{error}. --real needs ip of iproute2"));
-        let mut hosts = Hosts {
-            all: Vec::new(),
-            network: network.map_err(needs)?,
-            masters: Vec::new(),
-            starts: Tail::create(&directory.join(stand_in::STARTS))?,
-        };
+        let mut builder = Builder::new(Some(network.map_err(needs)?));
         let nodes: Vec<_> = simulated
             .world
             .nodes
             .iter()
             .filter(|node| node.role != Role::Executor)
             .collect();
-        let addresses = nodes
+        let places = nodes
             .iter()
-            .map(|_| hosts.network.add())
+            .map(|_| builder.add_host_with(5050))
             .collect::<io::Result<Vec<_>>>()?;
-        let masters = addresses[..simulated.world.masters().len()].iter();
-        hosts.masters = masters.map(|ip| format!("{ip}:5050")).collect();
+        let masters = places[..simulated.world.masters().len()].iter();
+        let mut hosts = Hosts {
+            all: Vec::new(),
+            network: builder.network.expect("the builder was given one"),
+            masters: masters.map(|place| place.address.clone()).collect(),
+            starts: Tail::create(&directory.join(stand_in::STARTS))?,
+        };
         fs::create_dir(directory.join("logs"))?;
         let mut known = String::from("127.0.0.1 localhost\n");
-        for (index, (simulated_node, ip)) in nodes.into_iter().zip(addresses).enumerate() {
+        for (index, (simulated_node, place)) in nodes.into_iter().zip(places).enumerate() {
             let own = directory.join(index.to_string());
             fs::create_dir(&own)?;
             let spec = &simulated_node.spec;
-            let mut node = hosts.node(spec, (index, &ip), &own, simulated)?;
+            let mut node = hosts.node(spec, (index, &place), &own, simulated)?;
             node.command.args(settings::flags(spec).flags);
             if let Spec::Agent(spec) = spec {
-                known.push_str(&format!("{ip} {}\n", spec.info.hostname));
+                known.push_str(&format!("{} {}\n", place.ip(), spec.info.hostname));
             }
-            node.namespace = Some(hosts.network.node(index).clone());
             // Replace slashes, so that a node name from the scenario cannot put the log file
             // outside the directory.
             let name = simulated_node.name.replace('/', "_");
@@ -135,54 +135,49 @@ impl Hosts {
     fn node(
         &self,
         spec: &Spec,
-        at: (usize, &str),
+        (index, place): (usize, &builder::Host),
         directory: &Path,
         run: &Simulated,
     ) -> io::Result<Node> {
-        let ((index, ip), masters) = (at, self.masters.join(","));
         let mut command = Command::new(own_binary());
         // Clear the environment. Every flag can also be set by an environment variable, and the
         // user's variables may be meant for another cluster.
         command.arg0("tepui").env_clear().process_group(0);
         command.envs(env::var_os("PATH").map(|path| ("PATH", path)));
         command.stdin(Stdio::null()).stdout(Stdio::null());
-        let address = format!("{ip}:5050");
         let disk = directory.join("disk");
-        match spec {
+        let work_dir = disk.join("work");
+        Ok(match spec {
             Spec::Master(_) => {
-                command.args(["master", "--masters", &masters]);
-                command.arg(format!("--id={}", index + 1));
-                command.arg("--state_dir").arg(disk.join("state"));
+                let flags = [format!("--state_dir={}", disk.join("state").display())];
+                let member = (index + 1, &*self.masters.join(","));
+                place.master(command, &flags, Some(member), &work_dir)
             }
             Spec::Agent(_) => {
                 let run = directory.parent().unwrap_or(directory).to_string_lossy();
                 let variables = serde_json::json!({ stand_in::DIRECTORY: run });
-                command.args(["agent", "--master", &masters]);
-                command.arg(format!("--executor_environment_variables={variables}"));
-                command.arg("--runtime_dir").arg(directory.join("run"));
-                command.args(AGENT_FLAGS);
+                let mut flags = vec![
+                    format!("--executor_environment_variables={variables}"),
+                    format!("--runtime_dir={}", directory.join("run").display()),
+                ];
+                flags.extend(AGENT_FLAGS.map(String::from));
+                place.agent(command, &flags, &self.masters, &work_dir)
             }
             Spec::Framework(spec) => {
                 let description = scheduler::describe(spec, run.outcome.seed, &self.masters);
                 fs::write(directory.join(scheduler::DESCRIPTION), description)?;
                 command.args(["sim", "run", "--real", "--as_scheduler"]);
                 command.arg(directory).stdin(Stdio::piped());
-                return Ok(Node::new(command, &address, directory));
+                place.node(command, directory)
             }
             Spec::Instance(_) => {
-                command.args(["service", "--master", &masters, "--http_address", ip]);
-                command.args(["--http_port=5050", "--mesos_user=root"]);
-                open_to_network(&mut command);
-                command.args(
-                    definitions::workload(&run.plan)
-                        .map(settings::of_apps)
-                        .unwrap_or_default(),
-                );
-                return Ok(Node::new(command, &address, directory));
+                let mut flags = vec![String::from("--mesos_user=root")];
+                let of_apps = definitions::workload(&run.plan).map(settings::of_apps);
+                flags.extend(of_apps.unwrap_or_default());
+                place.scheduler(command, ("service", &flags), &self.masters, directory)
             }
             _ => unreachable!("other nodes are refused"),
-        }
-        Ok(Node::daemon(command, &address, &disk.join("work")))
+        })
     }
 
     /// Starts a node. Returns `false` if it is already running, or has exited permanently.

@@ -10,7 +10,7 @@ use tepui_sim_checks::operator::model::RoutingOrder;
 
 impl Soak {
     pub(super) fn has_network(&self) -> bool {
-        self.site.cluster.network.is_some()
+        self.site.cluster.builder.network.is_some()
     }
 
     pub(super) fn enable_network(&self, mtu: u16) -> bool {
@@ -40,7 +40,7 @@ impl Soak {
     /// Takes from a host that is off what its kernel would have lost: mounts, devices and rules.
     pub(super) fn reset_kernel(&mut self, host: usize) {
         let cluster = &mut self.site.cluster;
-        let Some(network) = &mut cluster.network else {
+        let Some(network) = &mut cluster.builder.network else {
             return;
         };
         let node = &mut cluster.hosts[host].node;

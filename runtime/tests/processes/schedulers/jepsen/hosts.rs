@@ -85,7 +85,7 @@ impl Hosts {
         let pairs = others
             .flat_map(|a| side.iter().flat_map(move |b| [(a, *b), (*b, a)]))
             .collect::<Vec<_>>();
-        let network = self.cluster.network.as_mut().unwrap();
+        let network = self.cluster.builder.network.as_mut().unwrap();
         match is_cut {
             true => network.cut(&pairs).unwrap(),
             false => network.heal(&pairs).unwrap(),

@@ -1,6 +1,6 @@
 //! Starts the nodes of a secure cluster.
 
-use super::{Cluster, command};
+use super::{Cluster, tepui};
 use crate::hosts::Hosts;
 use std::io;
 use std::time::Duration;
@@ -18,7 +18,7 @@ impl Cluster {
         let lifetime = format!("certificate_lifetime={}secs", certificates_last.as_secs());
         let first = self.address(0).to_owned();
         let place = (self.plan.binary.as_path(), self.plan.directory.as_path());
-        let at = self.network.as_ref().map(|network| network.node(0));
+        let at = self.nodes[0].namespace.as_ref();
         let mut hosts = Hosts::found(place, (&first, at), &[format!("--set=master.{lifetime}")])?;
         hosts.client.from = self.client.from.clone();
         self.client = hosts.client.clone();
@@ -31,8 +31,8 @@ impl Cluster {
         }
         // Only a leader can issue certificates to other nodes, so the first master starts alone,
         // without a list of masters.
-        let mut alone = command(&self.plan, "master");
-        let flags = self.nodes[0].command.get_args().skip(1);
+        let mut alone = tepui(&self.plan);
+        let flags = self.nodes[0].command.get_args();
         let is_list = |flag: &&std::ffi::OsStr| flag.to_string_lossy().starts_with("--masters=");
         alone.args(flags.filter(|flag| !is_list(flag)));
         let later = std::mem::replace(&mut self.nodes[0].command, alone);
@@ -41,7 +41,7 @@ impl Cluster {
         for index in 1..self.nodes.len() {
             let address = self.address(index).to_owned();
             let is_master = index < self.plan.masters;
-            let at = self.network.as_ref().map(|network| network.node(index));
+            let at = self.nodes[index].namespace.as_ref();
             hosts.join(index, (&address, at), is_master)?;
             self.restart(index)?;
             if is_master {
