@@ -308,36 +308,10 @@ impl Cluster {
         self.plan.masters..self.plan.masters + self.plan.agents
     }
 
-    /// Describes the processes of all masters and agents.
-    fn nodes(plan: &Plan, builder: &mut Builder) -> io::Result<Vec<Node>> {
-        let mut hosts = Vec::new();
-        for index in 0..plan.masters + plan.agents {
-            let port = if index < plan.masters { 5050 } else { 5051 };
-            hosts.push(builder.add_host_with(port)?);
-        }
-        let (masters, agents) = hosts.split_at(plan.masters);
-        let addresses = Vec::from_iter(masters.iter().map(|host| host.address.clone()));
-        let members = members((1..).zip(addresses.iter().map(String::as_str)));
-        let mut nodes = Vec::new();
-
-        let mut flags = plan.master_flags.clone();
-        let state_dir = plan.directory.join("state");
-        flags.push(format!("--state_dir={}", state_dir.display()));
-        for (id, host) in (1..).zip(masters) {
-            let work_dir = plan.directory.join(format!("master-{id}"));
-            nodes.push(host.master(tepui(plan), &flags, Some((id, &members)), &work_dir));
-        }
-
-        let mut flags = vec![format!("--resources={}", plan.resources)];
-        // Allow tasks to run as root, because framework tests run their tasks as the user who runs the
-        // test, and that may be root.
-        flags.extend(["--kill_on_exit", "--task_users=root"].map(String::from));
-        flags.extend_from_slice(&plan.agent_flags);
-        for (id, host) in (1..).zip(agents) {
-            let work_dir = plan.directory.join(format!("agent-{id}"));
-            nodes.push(host.agent(tepui(plan), &flags, &addresses, &work_dir));
-        }
-        Ok(nodes)
+    /// How many nodes there are.
+    #[must_use]
+    pub fn nodes(&self) -> usize {
+        self.nodes.len()
     }
 
     /// A node's address.
@@ -393,37 +367,36 @@ fn tepui(plan: &Plan) -> Command {
     command
 }
 
-/// Describes the processes of all masters and agents, with the flags by which they find each other.
-fn nodes(plan: &Plan, addresses: &[String]) -> Vec<Node> {
-    let (masters, agents) = addresses.split_at(plan.masters);
-    let members: Vec<String> = (1..)
-        .zip(masters)
-        .map(|(id, at)| format!("{id}={at}"))
-        .collect();
+/// Describes the processes of all masters and agents.
+fn nodes(plan: &Plan, builder: &mut Builder) -> io::Result<Vec<Node>> {
+    let mut hosts = Vec::new();
+    for index in 0..plan.masters + plan.agents {
+        let port = if index < plan.masters { 5050 } else { 5051 };
+        hosts.push(builder.add_host_with(port)?);
+    }
+    let (masters, agents) = hosts.split_at(plan.masters);
+    let addresses = Vec::from_iter(masters.iter().map(|host| host.address.clone()));
+    let members = members((1..).zip(addresses.iter().map(String::as_str)));
     let mut nodes = Vec::new();
-    for (id, address) in (1..).zip(masters) {
-        let mut master = command(plan, "master");
-        master.args(&plan.master_flags).args([
-            format!("--id={id}"),
-            format!("--masters={}", members.join(",")),
-            format!("--state_dir={}", plan.directory.join("state").display()),
-        ]);
+
+    let mut flags = plan.master_flags.clone();
+    let state_dir = plan.directory.join("state");
+    flags.push(format!("--state_dir={}", state_dir.display()));
+    for (id, host) in (1..).zip(masters) {
         let work_dir = plan.directory.join(format!("master-{id}"));
-        nodes.push(Node::daemon(master, address, &work_dir));
+        nodes.push(host.master(tepui(plan), &flags, Some((id, &members)), &work_dir));
     }
-    for (id, address) in (1..).zip(agents) {
-        let mut agent = command(plan, "agent");
-        agent.arg(format!("--master={}", masters.join(",")));
-        agent.arg(format!("--resources={}", plan.resources));
-        // Allow tasks to run as root, because framework tests run their tasks as the user who runs
-        // the test, and that may be root.
-        agent
-            .args(["--kill_on_exit", "--task_users=root"])
-            .args(&plan.agent_flags);
+
+    let mut flags = vec![format!("--resources={}", plan.resources)];
+    // Allow tasks to run as root, because framework tests run their tasks as the user who runs the
+    // test, and that may be root.
+    flags.extend(["--kill_on_exit", "--task_users=root"].map(String::from));
+    flags.extend_from_slice(&plan.agent_flags);
+    for (id, host) in (1..).zip(agents) {
         let work_dir = plan.directory.join(format!("agent-{id}"));
-        nodes.push(Node::daemon(agent, address, &work_dir));
+        nodes.push(host.agent(tepui(plan), &flags, &addresses, &work_dir));
     }
-    nodes
+    Ok(nodes)
 }
 
 /// The binary of this process.
