@@ -1,5 +1,5 @@
-//! Generates all published reports, one at a time. A report that is up to date with the checkout's
-//! code is skipped, so running the command again resumes after an interruption.
+//! Generates all published reports, one at a time. A report that was measured for this release is
+//! skipped, so running the command again resumes after an interruption.
 
 mod scripts;
 
@@ -7,7 +7,7 @@ use crate::catalog::Requirement::{Binary, External, Installed, Root, Tool};
 use crate::catalog::{Entry, MUTANTS, REPORTS, Requirement, SOAK, SOAK_FLAGS, known};
 use crate::commands::{Error, at, external_input, mutants, target_directory};
 use crate::conditions::{commit_of, record_seconds, recorded_seconds};
-use crate::inputs::Inputs;
+use crate::release::is_of_this_release;
 use crate::setup::{PUBLISHED, Setup, is_published, uncommitted};
 use crate::{overview, topics};
 use clap::Args;
@@ -24,7 +24,7 @@ pub struct Selection {
     /// Only these reports, in this order [default: all, the tests before the benchmarks].
     #[arg(value_parser = PossibleValuesParser::new(known().map(|report| report.name)))]
     reports: Vec<String>,
-    /// Also regenerate reports that are up to date.
+    /// Also regenerate reports that were measured for this release.
     #[arg(long)]
     again: bool,
     /// Only list the reports: whether each is stale, what it requires, and how long it last took.
@@ -70,9 +70,8 @@ impl Entry {
         let Some(text) = topics::read(out, self.name) else {
             return Some(String::from("missing"));
         };
-        let inputs = Inputs::of_report(Path::new("."), self.name);
         match commit_of(&text) {
-            Some(commit) if inputs.are_unchanged_since(commit) => None,
+            Some(commit) if is_of_this_release(commit) => None,
             Some(commit) => Some(format!("of {commit}")),
             None => Some(String::from("states no commit")),
         }

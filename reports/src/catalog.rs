@@ -82,8 +82,8 @@ const HYPERQUEUE: Argument = Program {
     name: "target/hyperqueue/bin/python",
 };
 
-/// The reports that are most likely to find a bug come first, because a fix makes almost all
-/// reports stale.
+/// The reports that are most likely to find a bug come first, so that the measurements come
+/// after its fix.
 pub(crate) const REPORTS: &[Entry] = &[
     entry("swarm", &[Binary]),
     entry("predictions", &[]),
@@ -160,61 +160,3 @@ pub(crate) const MUTANTS: &str = "mutants";
 /// The name of the soak report, and the flags of its published form.
 pub(crate) const SOAK: &str = "soak";
 pub(crate) const SOAK_FLAGS: [&str; 3] = ["--minutes=8", "--secure", "--apps"];
-
-/// The package whose example searches for planted bugs.
-pub(crate) const BUG_PACKAGE: &str = "sim/schedulers";
-
-/// The report's module in `commands`.
-pub(crate) fn module(report: &str) -> String {
-    match report {
-        "launch-cost" => String::from("containers"),
-        "predictions-real" => String::from("predictions"),
-        _ => report.replace('-', "_"),
-    }
-}
-
-/// The directory of the package that the report builds and runs, if it measures nothing else.
-pub(crate) fn only_package(report: &str) -> Option<&'static str> {
-    match report {
-        "fuzz" => Some("runtime/fuzz"),
-        "predictions" => Some("runtime/testkit/predictions"),
-        _ => None,
-    }
-}
-
-/// The scripts, scenarios and tests that the report reads or runs.
-pub(crate) fn own_inputs(report: &str) -> &'static [&'static str] {
-    match report {
-        "fuzz" => &["runtime/fuzz"],
-        "lost-host" => &[
-            "reports/lost-host",
-            "runtime/deploy/package",
-            "runtime/deploy/release",
-            "runtime/tests/trials/hosts.sh",
-        ],
-        "network" => &[
-            "reports/lost-host/report.sh",
-            "runtime/agent/network/tests",
-            "runtime/deploy/package",
-            "runtime/deploy/release",
-            "runtime/tests/trials/hosts.sh",
-            "runtime/tests/trials/network",
-            "runtime/tests/trials/registry.sh",
-        ],
-        "backup-cost" => &["reports/backup-cost", "reports/nomad"],
-        "compose" => &[
-            "reports/compose",
-            "reports/lost-host/report.sh",
-            "runtime/deploy/package",
-            "runtime/deploy/release",
-            "runtime/tests/trials/hosts.sh",
-            "runtime/tests/trials/network/load.py",
-        ],
-        "docker" => &["reports/docker", "reports/nomad"],
-        "nomad" => &["reports/nomad"],
-        "queue-cost" => &["reports/nomad", "reports/queue-cost"],
-        "swarm" => &["scenarios", "sim/schedulers/scenarios"],
-        "timings" => &["reports/timings"],
-        _ => &[],
-    }
-}

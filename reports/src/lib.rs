@@ -9,12 +9,12 @@ mod catalog;
 pub mod commands;
 mod conditions;
 mod csv;
-mod inputs;
 mod markdown;
 pub mod overview;
 pub mod page;
 pub mod profile;
-pub mod setup;
+pub mod release;
+mod setup;
 mod topics;
 mod units;
 

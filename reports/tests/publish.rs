@@ -23,7 +23,7 @@ impl Checkout {
         let checkout = Checkout(tempfile::tempdir().unwrap());
         checkout.write(".gitignore", "/target\n");
         checkout.write("code.rs", "first");
-        checkout.write("Cargo.lock", "[[package]]\nname = \"a\"\n");
+        checkout.set_version("1.0.0");
         checkout.write("runtime/fuzz/src/bin/json.rs", "");
         let log = "#9 DONE cov: 4 ft: 8\nDone 9 runs in 5 second(s)\nstat::peak_rss_mb: 30\n";
         checkout.write("target/fuzz/json.log", log);
@@ -32,6 +32,12 @@ impl Checkout {
         checkout.commit();
         Some(checkout)
     }
+
+    fn set_version(&self, version: &str) {
+        let manifest = format!("[workspace.package]\nversion = \"{version}\"\n");
+        self.write("Cargo.toml", &manifest);
+    }
+
     fn path(&self, name: &str) -> PathBuf {
         self.0.path().join("checkout").join(name)
     }
@@ -95,22 +101,16 @@ impl Checkout {
 }
 
 #[test]
-fn a_report_is_made_again_only_when_the_code_has_changed() {
+fn a_report_is_made_again_only_for_a_new_release() {
     let Some(checkout) = Checkout::new() else {
         return;
     };
     checkout.expect(FUZZ, true, "made in");
     checkout.expect(FUZZ, true, "current");
-    checkout.write("README.md", "a guide");
-    checkout.write("core/src/tests.rs", "a test");
-    checkout.write("runtime/tests/releases/1.0.0/data", "a frozen release");
-    checkout.write(
-        "Cargo.lock",
-        "[[package]]\nname = \"a\"\n\n[[package]]\nname = \"b\"\n",
-    );
+    checkout.write("code.rs", "second");
     checkout.commit();
     checkout.expect(FUZZ, true, "current");
-    checkout.write("code.rs", "second");
+    checkout.set_version("1.1.0");
     let commit = checkout.commit();
     checkout.expect(FUZZ, true, "made in");
     let report = checkout.report("faults");
@@ -160,7 +160,7 @@ fn the_script_of_a_report_is_run_and_its_result_is_published() {
 }
 
 #[test]
-fn the_list_knows_the_reports_of_scripts_and_what_affects_each() {
+fn the_list_knows_the_reports_of_scripts_and_their_releases() {
     let Some(checkout) = Checkout::new() else {
         return;
     };
@@ -170,10 +170,10 @@ fn the_list_knows_the_reports_of_scripts_and_what_affects_each() {
         let file = format!("reports/published/{name}.md");
         checkout.write(&file, &format!("| commit | {commit} |\n"));
     }
-    checkout.write("runtime/agent/network/tests/hosts.rs", "measures");
     checkout.commit();
-    checkout.expect(&list, true, "1 of 2 reports are stale");
-    checkout.write("Cargo.lock", "[[package]]\nname = \"a\"\nversion = \"2\"\n");
+    checkout.expect(&list, true, "0 of 2 reports are stale");
+    checkout.set_version("1.1.0");
+    checkout.commit();
     checkout.expect(&list, true, "2 of 2 reports are stale");
 }
 

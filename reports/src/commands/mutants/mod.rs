@@ -42,7 +42,7 @@ pub struct Options {
     /// patches keep their earlier results.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// Skip the bugs that were already found with the code of this checkout.
+    /// Skip the bugs that were already found for this release.
     #[arg(long)]
     resume: bool,
     /// Plant nothing: only list the patches with their earlier results.
@@ -148,7 +148,7 @@ impl ViolationLine {
     }
 }
 
-/// Says how many bugs were not found with the code of this checkout. `None` if all were.
+/// Says how many bugs were not found for this release. `None` if all were.
 pub(crate) fn outstanding(out: &Path) -> Result<Option<String>, Error> {
     let all = read_mutants(Path::new(PATCHES))?;
     let rows = results::read(out);
@@ -167,8 +167,8 @@ pub(crate) fn outstanding(out: &Path) -> Result<Option<String>, Error> {
         return Ok(None);
     }
     Ok(Some(format!(
-        "{} bugs: {not_run} have no result, {not_found} were missed, {earlier} were found in \
-         earlier code",
+        "{} bugs: {not_run} have no result, {not_found} were missed, {earlier} have an \
+         outdated result",
         all.len()
     )))
 }

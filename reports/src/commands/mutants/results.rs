@@ -2,7 +2,8 @@
 
 use super::{Mutant, PATCHES};
 use crate::commands::{Error, SIMULATED};
-use crate::inputs::Inputs;
+use crate::release::is_of_this_release;
+use crate::setup::git;
 use crate::units::count;
 use crate::{Report, Setup, csv};
 use std::collections::BTreeMap;
@@ -43,9 +44,18 @@ pub(super) struct Row {
 pub(super) type Rows = BTreeMap<String, Row>;
 
 impl Row {
+    /// Whether the bug was searched for this release, with its current patch and scenario.
     pub(super) fn is_current(&self, mutant: &Mutant) -> bool {
         let patch = format!("{PATCHES}/{}.patch", mutant.name);
-        Inputs::of_bug(Path::new("."), &patch, &mutant.scenario).are_unchanged_since(&self.commit)
+        let differs = [
+            "diff",
+            "--quiet",
+            &self.commit,
+            "--",
+            &patch,
+            &mutant.scenario,
+        ];
+        is_of_this_release(&self.commit) && git(&differs).is_some()
     }
 }
 
