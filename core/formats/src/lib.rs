@@ -21,6 +21,7 @@ pub mod marathon;
 mod mounts;
 mod moves;
 pub mod options;
+mod plain;
 pub mod short;
 mod task_id;
 

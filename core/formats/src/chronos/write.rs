@@ -1,6 +1,7 @@
 //! Writes a job as JSON in the format of Chronos' API, with the fields of both Chronos versions.
 //! Posting that JSON back leaves the job unchanged.
 
+use crate::plain;
 use alloc::borrow::ToOwned;
 use alloc::format;
 use alloc::string::String;
@@ -54,12 +55,8 @@ pub fn definition(job: &Job, default_user: &str) -> Value {
     // No `..` here, so that a new field does not compile until it is written.
     let Job {
         name,
-        description,
-        owner,
-        owner_name,
         epsilon,
         epsilon_text,
-        retries,
         retry_delay,
         retry_delay_text,
         time_limit,
@@ -67,21 +64,11 @@ pub fn definition(job: &Job, default_user: &str) -> Value {
         on_lost,
         on_preempted,
         conventions: _,
-        disabled,
-        concurrent,
-        is_async,
-        soft_error,
-        high_priority,
-        data_processing,
         trigger,
         after,
         // These fields are written by `task`.
-        command: _,
-        shell: _,
-        arguments: _,
         environment: _,
         user: _,
-        uris: _,
         fetch: _,
         container: _,
         network: _,
@@ -93,27 +80,32 @@ pub fn definition(job: &Job, default_user: &str) -> Value {
         disk: _,
         gpus: _,
         revocable: _,
+        secrets: _,
+        // These are plain keys.
+        command: _,
+        shell: _,
+        arguments: _,
+        uris: _,
         executor: _,
         executor_flags: _,
         task_data: _,
-        secrets: _,
+        retries: _,
+        disabled: _,
+        concurrent: _,
+        is_async: _,
+        soft_error: _,
+        high_priority: _,
+        data_processing: _,
+        owner: _,
+        owner_name: _,
+        description: _,
     } = job;
     let mut shown = task(job, default_user);
     shown["name"] = json!(name);
-    shown["description"] = json!(description);
-    shown["owner"] = json!(owner);
-    shown["ownerName"] = json!(owner_name);
     shown["epsilon"] = as_posted(epsilon_text.as_deref(), *epsilon);
-    shown["retries"] = json!(retries);
     shown["maxCompletionTime"] = seconds(time_limit.unwrap_or_default());
     shown["catchUp"] = json!(name_of(&CATCH_UP, catch_up));
     shown["onLost"] = json!(name_of(&ON_LOST, on_lost));
-    shown["disabled"] = json!(disabled);
-    shown["concurrent"] = json!(concurrent);
-    shown["async"] = json!(is_async);
-    shown["softError"] = json!(soft_error);
-    shown["highPriority"] = json!(high_priority);
-    shown["dataProcessingJobType"] = json!(data_processing);
     if let Some(delay) = retry_delay {
         shown["retryDelay"] = as_posted(retry_delay_text.as_deref(), *delay);
     }
@@ -141,7 +133,7 @@ fn add_trigger(shown: &mut Value, trigger: &Trigger, on: After) {
     }
 }
 
-/// The fields that describe the task of a run.
+/// The plain keys, and the fields that describe the task of a run.
 fn task(job: &Job, default_user: &str) -> Value {
     // An image has its own default user. If the scheduler's default user were shown, posting the
     // job back would override the image's user.
@@ -151,21 +143,17 @@ fn task(job: &Job, default_user: &str) -> Value {
         .is_some_and(|own| own.image.is_some());
     let default_user = if has_image { "" } else { default_user };
     let mut shown = json!({
-        "command": job.command,
-        "shell": job.shell,
-        "arguments": job.arguments,
         "environmentVariables": pairs("name", job.environment.iter().map(|(k, v)| (k, v))),
         "runAsUser": job.user.as_deref().unwrap_or(default_user),
-        "uris": job.uris,
         "fetch": Value::from_iter(job.fetch.iter().map(fetch)),
         "constraints": Value::from_iter(job.constraints.iter().map(Constraint::parts)),
         "cpus": job.cpus.to_f64(),
         "mem": job.mem.to_f64(),
         "disk": job.disk.to_f64(),
-        "executor": job.executor,
-        "executorFlags": job.executor_flags,
-        "taskInfoData": job.task_data,
     });
+    for key in plain::JOB {
+        shown[key.name] = (key.get)(job).to_json();
+    }
     if let Some(conventions) = job.conventions {
         shown["conventions"] = json!(conventions.name());
     }

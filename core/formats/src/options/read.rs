@@ -9,47 +9,9 @@ use alloc::vec;
 use alloc::vec::Vec;
 use serde_json::Value;
 use tepui_services::App;
-use tepui_workload::{
-    ConfigFile, ContainerOptions, Conventions, ExtraHost, FileAccess, Sealed, Tmpfs, Ulimit,
-};
+use tepui_workload::{ConfigFile, Conventions, ExtraHost, FileAccess, Sealed, Tmpfs, Ulimit};
 
-/// Overwrites each option whose key the object `json` has. `null` restores an option's default.
-pub(crate) fn apply(json: &Field<'_>, options: &mut ContainerOptions) {
-    let ContainerOptions {
-        entrypoint,
-        command,
-        workdir,
-        tmpfs,
-        read_only,
-        ulimits,
-        cap_add,
-        cap_drop,
-        stop_signal,
-        hostname,
-        extra_hosts,
-        files,
-        enforces_volume_size,
-        sealed,
-    } = options;
-    set(json, "entrypoint", entrypoint, self::entrypoint);
-    set(json, "command", command, words);
-    set(json, "workdir", workdir, |field| Some(path(&field.name()?)));
-    set(json, "tmpfs", tmpfs, |field| {
-        one_or_many(field).iter().filter_map(directory).collect()
-    });
-    set(json, "readOnly", read_only, flag);
-    set(json, "ulimits", ulimits, |field| {
-        let limit = |(name, value): (&str, Field<'_>)| (name.to_ascii_lowercase(), ulimit(&value));
-        field.entries().map(limit).collect()
-    });
-    set(json, "capAdd", cap_add, capabilities);
-    set(json, "capDrop", cap_drop, capabilities);
-    set(json, "stopSignal", stop_signal, signal);
-    set(json, "hostname", hostname, self::hostname);
-    set(json, "extraHosts", extra_hosts, self::extra_hosts);
-    set(json, "files", files, self::files);
-    set(json, "enforceVolumeSize", enforces_volume_size, flag);
-    set(json, "sealed", sealed, self::sealed);
+pub(super) fn refuse_unsealed(json: &Field<'_>) {
     for key in ["sealedEnv", "sealedFiles"] {
         let plain = json.at(key);
         if !plain.is_empty() {
@@ -78,7 +40,7 @@ pub(crate) fn conventions(json: &Field<'_>, app: &mut App, had_image: bool) {
     app.conventions = given.unwrap_or(usual).or(app.conventions);
 }
 
-fn sealed(field: &Field<'_>) -> Option<Sealed> {
+pub(super) fn sealed(field: &Field<'_>) -> Option<Sealed> {
     field.clone().if_set().object()?;
     Some(Sealed {
         app: field.at("app").required().string()?,
@@ -88,11 +50,29 @@ fn sealed(field: &Field<'_>) -> Option<Sealed> {
     })
 }
 
-fn hostname(field: &Field<'_>) -> Option<String> {
+pub(super) fn workdir(field: &Field<'_>) -> Option<String> {
+    Some(path(&field.name()?))
+}
+
+pub(super) fn directories(field: &Field<'_>) -> BTreeMap<String, Tmpfs> {
+    one_or_many(field).iter().filter_map(directory).collect()
+}
+
+pub(super) fn ulimits(field: &Field<'_>) -> BTreeMap<String, Ulimit> {
+    let limit = |(name, value): (&str, Field<'_>)| (name.to_ascii_lowercase(), ulimit(&value));
+    field.entries().map(limit).collect()
+}
+
+pub(super) fn hostname(field: &Field<'_>) -> Option<String> {
     field.name()
 }
 
-fn set<T: Default>(json: &Field<'_>, key: &str, option: &mut T, read: fn(&Field<'_>) -> T) {
+pub(super) fn set<T: Default>(
+    json: &Field<'_>,
+    key: &str,
+    option: &mut T,
+    read: fn(&Field<'_>) -> T,
+) {
     let field = json.at(key);
     if !field.is_missing() {
         *option = read(&field);
@@ -101,7 +81,7 @@ fn set<T: Default>(json: &Field<'_>, key: &str, option: &mut T, read: fn(&Field<
     }
 }
 
-fn flag(field: &Field<'_>) -> bool {
+pub(super) fn flag(field: &Field<'_>) -> bool {
     field.flag().unwrap_or(false)
 }
 
@@ -122,7 +102,7 @@ fn word(field: &Field<'_>) -> Option<String> {
     }
 }
 
-fn words(field: &Field<'_>) -> Vec<String> {
+pub(super) fn words(field: &Field<'_>) -> Vec<String> {
     match field.value().as_str() {
         Some(line) => words::split(line).unwrap_or_else(|why| {
             field.invalid(why);
@@ -132,7 +112,7 @@ fn words(field: &Field<'_>) -> Vec<String> {
     }
 }
 
-fn entrypoint(field: &Field<'_>) -> Option<Vec<String>> {
+pub(super) fn entrypoint(field: &Field<'_>) -> Option<Vec<String>> {
     let mut words = words(field);
     // As in Docker, one empty word means no entry point.
     if words == [""] {
@@ -227,7 +207,7 @@ fn limit(field: &Field<'_>) -> Option<u64> {
     number
 }
 
-fn capabilities(field: &Field<'_>) -> BTreeSet<String> {
+pub(super) fn capabilities(field: &Field<'_>) -> BTreeSet<String> {
     let name = |item: &Field<'_>| {
         let name = item.text()?.to_ascii_uppercase();
         Some(String::from(name.trim_prefix("CAP_")))
@@ -235,7 +215,7 @@ fn capabilities(field: &Field<'_>) -> BTreeSet<String> {
     one_or_many(field).iter().filter_map(name).collect()
 }
 
-fn signal(field: &Field<'_>) -> Option<String> {
+pub(super) fn signal(field: &Field<'_>) -> Option<String> {
     let name = word(field)?.to_ascii_uppercase();
     if name.is_empty() {
         None
@@ -247,7 +227,7 @@ fn signal(field: &Field<'_>) -> Option<String> {
 }
 
 /// Reads a list of `NAME=ADDRESS` or `NAME:ADDRESS`, or a map.
-fn extra_hosts(field: &Field<'_>) -> Vec<ExtraHost> {
+pub(super) fn extra_hosts(field: &Field<'_>) -> Vec<ExtraHost> {
     let host = |name: &str, address: &str| ExtraHost {
         name: name.trim().into(),
         address: address.trim().trim_matches(['[', ']']).into(),
@@ -267,7 +247,7 @@ fn extra_hosts(field: &Field<'_>) -> Vec<ExtraHost> {
     one_or_many(field).iter().filter_map(item).collect()
 }
 
-fn files(field: &Field<'_>) -> BTreeMap<String, ConfigFile> {
+pub(super) fn files(field: &Field<'_>) -> BTreeMap<String, ConfigFile> {
     let mut files = BTreeMap::new();
     for item in one_or_many(field) {
         if item.object().is_none() {

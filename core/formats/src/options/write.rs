@@ -4,54 +4,38 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use serde::Serialize;
 use serde_json::{Value, json};
-use tepui_workload::{ConfigFile, ContainerOptions, ExtraHost, Tmpfs, Ulimit};
+use tepui_workload::{ConfigFile, ExtraHost, Tmpfs, Ulimit};
 
-/// The keys and values of the options that are set.
-pub(crate) fn keys(options: &ContainerOptions) -> BTreeMap<&'static str, Value> {
-    let ContainerOptions {
-        entrypoint,
-        command,
-        workdir,
-        tmpfs,
-        read_only,
-        ulimits,
-        cap_add,
-        cap_drop,
-        stop_signal,
-        hostname,
-        extra_hosts,
-        files,
-        enforces_volume_size,
-        sealed,
-    } = options;
-    let entrypoint = match entrypoint.as_deref() {
+pub(super) fn as_it_is(value: &impl Serialize) -> Value {
+    json!(value)
+}
+
+pub(super) fn entrypoint(words: &Option<Vec<String>>) -> Value {
+    match words.as_deref() {
         // Clients drop empty lists, which would bring the image's entry point back.
         Some([]) => json!([""]),
         words => json!(words),
-    };
-    let ulimits = ulimits
-        .iter()
-        .map(|(name, limit)| (name.clone(), ulimit(*limit)));
+    }
+}
+
+pub(super) fn directories(all: &BTreeMap<String, Tmpfs>) -> Value {
+    all.iter().map(directory).collect()
+}
+
+pub(super) fn ulimits(all: &BTreeMap<String, Ulimit>) -> Value {
+    let named = all.iter().map(|(name, limit)| (name, ulimit(*limit)));
+    named.collect()
+}
+
+pub(super) fn extra_hosts(all: &[ExtraHost]) -> Value {
     let host = |ExtraHost { name, address }: &ExtraHost| format!("{name}={address}");
-    let mut all = BTreeMap::from([
-        ("entrypoint", entrypoint),
-        ("command", json!(command)),
-        ("workdir", json!(workdir)),
-        ("tmpfs", Value::from_iter(tmpfs.iter().map(directory))),
-        ("readOnly", json!(read_only)),
-        ("ulimits", Value::Object(ulimits.collect())),
-        ("capAdd", json!(cap_add)),
-        ("capDrop", json!(cap_drop)),
-        ("stopSignal", json!(stop_signal)),
-        ("hostname", json!(hostname)),
-        ("extraHosts", Value::from_iter(extra_hosts.iter().map(host))),
-        ("files", Value::from_iter(files.iter().map(file))),
-        ("enforceVolumeSize", json!(enforces_volume_size)),
-        ("sealed", json!(sealed)),
-    ]);
-    all.retain(|_, value| !crate::short::is_blank(value) && *value != false);
-    all
+    all.iter().map(host).collect()
+}
+
+pub(super) fn files(all: &BTreeMap<String, ConfigFile>) -> Value {
+    all.iter().map(file).collect()
 }
 
 fn directory((path, tmpfs): (&String, &Tmpfs)) -> String {

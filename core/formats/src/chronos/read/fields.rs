@@ -156,3 +156,36 @@ impl<'a> Fields<'a> {
         }
     }
 }
+
+/// The value of a [plain key](crate::plain) in Chronos' JSON.
+pub(crate) trait Loose {
+    /// Takes the value of `key`, unless it is missing.
+    fn read(&mut self, fields: Fields<'_>, key: &str) -> Result<(), String>;
+
+    fn to_json(&self) -> Value;
+}
+
+macro_rules! loose {
+    ($($type:ty: $read:expr;)+) => {$(
+        impl Loose for $type {
+            fn read(&mut self, fields: Fields<'_>, key: &str) -> Result<(), String> {
+                let read: fn(Fields<'_>, &str) -> Result<$type, String> = $read;
+                if fields.get(key).is_some() {
+                    *self = read(fields, key)?;
+                }
+                Ok(())
+            }
+
+            fn to_json(&self) -> Value {
+                serde_json::json!(self)
+            }
+        }
+    )+};
+}
+
+loose! {
+    bool: |fields, key| fields.flag(key, false);
+    u32: |fields, key| fields.whole(key).map(Option::unwrap_or_default);
+    String: |fields, key| fields.text(key);
+    Vec<String>: |fields, key| fields.texts(key);
+}

@@ -4,7 +4,7 @@ use super::fields::{Fields, text_of};
 use super::{container, options, secrets};
 use crate::chronos::Error;
 use crate::chronos::write::{AFTER, CATCH_UP, ON_LOST, ON_PREEMPTED, iso};
-use crate::short;
+use crate::{plain, short};
 use alloc::borrow::ToOwned;
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -83,14 +83,14 @@ pub fn post(value: &Value, defaults: &Defaults, now: Wall) -> Result<Post, Error
     if let Some(problem) = long.errors().next() {
         return Err(in_job(short::describe(problem)));
     }
-    let mut plain = job(name.clone(), fields, defaults, now).map_err(in_job)?;
+    let mut bare = job(name.clone(), fields, defaults, now).map_err(in_job)?;
     // Chronos ignores `gpus` and secrets, so invalid ones are no error. See `dropped_needs`.
-    plain.gpus = gpus(fields, &plain).unwrap_or(0);
-    let mut job = match secrets::add(fields, &plain) {
+    bare.gpus = gpus(fields, &bare).unwrap_or(0);
+    let mut job = match secrets::add(fields, &bare) {
         Ok(Some(with_secrets)) => with_secrets,
         // No client of Chronos sends a short form.
         Err(why) if long.uses_secrets => return Err(in_job(why)),
-        Ok(None) | Err(_) => plain,
+        Ok(None) | Err(_) => bare,
     };
     let read = options::read(&long.definition);
     options::add(&mut job, read.map_err(in_job)?);
@@ -103,16 +103,14 @@ pub fn post(value: &Value, defaults: &Defaults, now: Wall) -> Result<Post, Error
 fn job(name: JobName, fields: Fields, defaults: &Defaults, now: Wall) -> Result<Job, String> {
     let (container, network) =
         container::read(fields, false).map_err(|why| format!("container: {why}"))?;
+    let mut job = Job::new(name, trigger(fields, now)?, "");
+    for key in plain::JOB {
+        (key.get_mut)(&mut job).read(fields, key.name)?;
+    }
     Ok(Job {
-        name,
-        trigger: trigger(fields, now)?,
         after: fields.choice("on", &AFTER)?,
-        command: fields.text("command")?,
-        shell: fields.flag("shell", true)?,
-        arguments: fields.texts("arguments")?,
         environment: fields.pairs("environmentVariables", "name")?,
         user: fields.optional_text("runAsUser")?,
-        uris: fields.texts("uris")?,
         fetch: fields.objects("fetch", fetch)?,
         container,
         network,
@@ -120,29 +118,14 @@ fn job(name: JobName, fields: Fields, defaults: &Defaults, now: Wall) -> Result<
         cpus: resource(fields, "cpus", defaults.cpus)?,
         mem: resource(fields, "mem", defaults.mem)?,
         disk: resource(fields, "disk", defaults.disk)?,
-        executor: fields.text("executor")?,
-        executor_flags: fields.text("executorFlags")?,
-        task_data: fields.text("taskInfoData")?,
         epsilon: duration(fields, "epsilon")?.unwrap_or(defaults.epsilon),
-        retries: fields.whole("retries")?.unwrap_or(2),
         retry_delay: duration(fields, "retryDelay")?,
         time_limit: duration(fields, "maxCompletionTime")?.filter(|limit| !limit.is_zero()),
         catch_up: fields.choice("catchUp", &CATCH_UP)?,
         on_lost: fields.choice("onLost", &ON_LOST)?,
-        disabled: fields.flag("disabled", false)?,
-        concurrent: fields.flag("concurrent", false)?,
-        is_async: fields.flag("async", false)?,
-        soft_error: fields.flag("softError", false)?,
-        high_priority: fields.flag("highPriority", false)?,
-        data_processing: fields.flag("dataProcessingJobType", false)?,
-        owner: fields.text("owner")?,
-        owner_name: fields.text("ownerName")?,
-        description: fields.text("description")?,
         epsilon_text: iso_text(fields, "epsilon"),
         retry_delay_text: iso_text(fields, "retryDelay"),
-        secrets: tepui_workload::Secrets::default(),
         network_group: fields.parsed("networkGroup", group)?,
-        gpus: 0,
         revocable: fields.flag("revocable", false)?,
         on_preempted: fields.choice("onPreempted", &ON_PREEMPTED)?,
         conventions: conventions(fields)?,
@@ -151,6 +134,7 @@ fn job(name: JobName, fields: Fields, defaults: &Defaults, now: Wall) -> Result<
             .iter()
             .map(String::as_str)
             .collect(),
+        ..job
     })
 }
 

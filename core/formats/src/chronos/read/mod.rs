@@ -7,6 +7,7 @@ mod job;
 mod options;
 mod secrets;
 
+pub(crate) use fields::Loose;
 pub use hints::{add_hints, dropped_needs};
 pub use job::{Defaults, post};
 

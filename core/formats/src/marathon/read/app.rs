@@ -1,6 +1,7 @@
 //! Parses the definition of an app from Marathon's JSON format.
 
 use super::{Field, adaptive, checks, container, either, ignored, lists, network, routing};
+use crate::plain;
 use alloc::borrow::ToOwned;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
@@ -41,6 +42,7 @@ fn apply_long_form(json: &Field<'_>, app: &mut App, context: ReadContext<'_>) {
     let had_image = app.image().is_some();
     let options = app.container.as_ref().map(|own| own.options.clone());
     let had_identity = app.naming.has_identity;
+    json.read_into(plain::APP, app);
     command(json, app);
     resources(json, app);
     files(json, app, context.current);
@@ -126,10 +128,6 @@ fn command(json: &Field<'_>, app: &mut App) {
     if !args.is_missing() {
         app.args = args.strings();
     }
-    app.user = json.at("user").string().or(app.user.take());
-    if let Some(executor) = json.at("executor").string() {
-        app.executor = executor;
-    }
     if let Some(env) = json.at("env").object() {
         (app.env, app.secrets.variables) = variables(env);
     }
@@ -170,16 +168,11 @@ pub fn secrets(given: &Field<'_>, app: &mut App) {
 }
 
 fn resources(json: &Field<'_>, app: &mut App) {
-    let scalar = |key, before| json.at(key).amount().unwrap_or(before);
-    app.cpus = scalar("cpus", app.cpus);
-    app.mem = scalar("mem", app.mem);
-    app.disk = scalar("disk", app.disk);
     // Reject a value below the minimum here, because the conversion would silently round it up.
     let cpus = json.at("cpus").number();
     if cpus.is_some_and(|cpus| (0.0..0.001).contains(&cpus)) && !json.is_lenient() {
         json.at("cpus").invalid("must be at least 0.001");
     }
-    app.gpus = json.at("gpus").count().unwrap_or(app.gpus);
     app.instances = json.at("instances").count().unwrap_or(app.instances);
     app.role = role(&json.at("role")).or(app.role.take());
     replace(
@@ -283,10 +276,6 @@ pub fn labels(labels: &Field<'_>, app: &mut App) {
 
 fn policies(json: &Field<'_>, app: &mut App) {
     backoff(json, ["backoffSeconds", "maxLaunchDelaySeconds"], app);
-    app.kill_grace = json
-        .at("taskKillGracePeriodSeconds")
-        .seconds()
-        .or(app.kill_grace);
     strategies(json, "upgradeStrategy", app);
 }
 

@@ -1,6 +1,7 @@
 //! Reads health checks and readiness checks.
 
 use super::Field;
+use crate::plain;
 use crate::short::quoted;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -29,9 +30,7 @@ pub fn shell_line(arguments: &[String]) -> String {
 pub fn health(json: &Field<'_>) -> Option<HealthCheck> {
     json.object()?;
     let default = HealthCheck::default();
-    let seconds = |key, default| json.at(key).seconds().unwrap_or(default);
     let command = json.at("command");
-    let failures = json.at("maxConsecutiveFailures");
     let versions = [("IPv4", false), ("IPv6", true)];
     let mut check = HealthCheck {
         protocol: json
@@ -44,16 +43,12 @@ pub fn health(json: &Field<'_>) -> Option<HealthCheck> {
             .and_then(|command| command.at("value").string()),
         port_index: json.at("portIndex").count(),
         port: json.at("port").port(),
-        grace_period: seconds("gracePeriodSeconds", default.grace_period),
-        interval: seconds("intervalSeconds", default.interval),
-        timeout: seconds("timeoutSeconds", default.timeout),
-        max_consecutive_failures: failures.count().unwrap_or(default.max_consecutive_failures),
-        delay: seconds("delaySeconds", default.delay),
+        delay: json.at("delaySeconds").seconds().unwrap_or(default.delay),
         ignore_http_1xx: json.at("ignoreHttp1xx").flag().unwrap_or(false),
         ipv6: json.at("ipProtocol").choice(&versions).unwrap_or(false),
-        arguments: Vec::new(),
-        is_of_image: false,
+        ..default
     };
+    json.read_into(plain::HEALTH_CHECK, &mut check);
     if check.protocol != HealthProtocol::Command {
         return Some(check);
     }
@@ -115,12 +110,10 @@ pub fn by_agent(json: &Field<'_>, has_verdict: bool, port: PortReader<'_>) -> Op
         }
         _ => json.invalid("must have exactly one of http, tcp and exec"),
     }
-    let seconds = |key, default| json.at(key).seconds().unwrap_or(default);
-    check.interval = seconds("intervalSeconds", check.interval);
-    check.timeout = seconds("timeoutSeconds", check.timeout);
-    check.delay = seconds("delaySeconds", check.delay);
+    json.read_into(plain::AGENT_CHECK, &mut check);
     if has_verdict {
-        check.grace_period = seconds("gracePeriodSeconds", check.grace_period);
+        let grace = json.at("gracePeriodSeconds").seconds();
+        check.grace_period = grace.unwrap_or(check.grace_period);
         let failures = json.at("maxConsecutiveFailures").count();
         check.max_consecutive_failures = failures.unwrap_or(check.max_consecutive_failures);
     }
@@ -129,30 +122,14 @@ pub fn by_agent(json: &Field<'_>, has_verdict: bool, port: PortReader<'_>) -> Op
 
 pub fn readiness(json: &Field<'_>) -> Option<ReadinessCheck> {
     json.object()?;
-    let default = ReadinessCheck::default();
+    let mut check = ReadinessCheck::default();
+    json.read_into(plain::READINESS_CHECK, &mut check);
     let protocols = [("HTTP", false), ("HTTPS", true)];
+    check.https = json.at("protocol").choice(&protocols).unwrap_or(false);
     let statuses = json.at("httpStatusCodesForReady");
-    Some(ReadinessCheck {
-        name: json.at("name").string().unwrap_or(default.name),
-        https: json.at("protocol").choice(&protocols).unwrap_or(false),
-        path: json.at("path").string().unwrap_or(default.path),
-        port_name: json.at("portName").string().unwrap_or(default.port_name),
-        interval: json
-            .at("intervalSeconds")
-            .seconds()
-            .unwrap_or(default.interval),
-        timeout: json
-            .at("timeoutSeconds")
-            .seconds()
-            .unwrap_or(default.timeout),
-        statuses: if statuses.is_empty() {
-            default.statuses
-        } else {
-            statuses
-                .items()
-                .filter_map(|code| code.whole(999))
-                .collect()
-        },
-        preserve_last_response: json.at("preserveLastResponse").flag().unwrap_or(false),
-    })
+    if !statuses.is_empty() {
+        let codes = statuses.items().filter_map(|code| code.whole(999));
+        check.statuses = codes.collect();
+    }
+    Some(check)
 }

@@ -248,7 +248,7 @@ impl<'a> Field<'a> {
         self.whole(u32::MAX)
     }
 
-    pub(super) fn seconds(&self) -> Option<Duration> {
+    pub(crate) fn seconds(&self) -> Option<Duration> {
         // `abs` turns -0.0 into 0.0.
         Some(Duration::from_secs_f64(
             self.within(0.0, SECONDS_MAX)?.abs(),

@@ -2,6 +2,7 @@
 
 use super::{Number, Object, Timestamp, adaptive, container};
 use crate::marathon::read::{HEALTH_PROTOCOLS, IMAGE_CHECK, shell_line};
+use crate::plain;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use serde_json::{Value, json};
@@ -45,18 +46,20 @@ fn keys(json: &mut Object<'_>, app: &App, instances: u32, with_tepui: bool) {
         id,
         cmd,
         args,
-        user,
         env,
-        cpus,
-        mem,
-        disk,
-        gpus,
-        executor,
         tty,
         constraints,
         fetch,
         dependencies,
         instances: _,
+        // These are plain keys.
+        user: _,
+        cpus: _,
+        mem: _,
+        disk: _,
+        gpus: _,
+        executor: _,
+        kill_grace: _,
         // The function `checks` writes the next two fields.
         health_checks: _,
         readiness_checks: _,
@@ -88,7 +91,6 @@ fn keys(json: &mut Object<'_>, app: &App, instances: u32, with_tepui: bool) {
         upgrade: _,
         kill_selection: _,
         unreachable: _,
-        kill_grace: _,
         // The scheduler derives `has_group_role` from `role`, and a pod has its own writer.
         has_group_role: _,
         pod: _,
@@ -96,14 +98,9 @@ fn keys(json: &mut Object<'_>, app: &App, instances: u32, with_tepui: bool) {
     json.put("id", id.as_str());
     json.put("cmd", cmd);
     json.put("args", Some(args).filter(|args| !args.is_empty()));
-    json.put("user", user);
     variables(json, "env", env, &app.secrets.variables);
     json.put("instances", instances);
-    json.put("cpus", Number(cpus.to_f64()));
-    json.put("mem", Number(mem.to_f64()));
-    json.put("disk", Number(disk.to_f64()));
-    json.put("gpus", gpus);
-    json.put("executor", executor);
+    json.put_all(plain::APP, app);
     json.put_some("tty", tty.then_some(true));
     json.values("constraints", constraints.iter().map(Constraint::parts));
     files(json, fetch);
@@ -216,9 +213,7 @@ pub(super) fn by_agent(json: &mut Object<'_>, check: &HealthCheck, port: &dyn Fn
             json.put("scheme", if is_tls { "HTTPS" } else { "HTTP" });
         }),
     }
-    json.put("intervalSeconds", Number::seconds(check.interval));
-    json.put("timeoutSeconds", Number::seconds(check.timeout));
-    json.put("delaySeconds", Number::seconds(check.delay));
+    json.put_all(plain::AGENT_CHECK, check);
 }
 
 /// Writes the environment variables. `secret` maps each variable that comes from a secret to that
@@ -244,10 +239,6 @@ fn policies(json: &mut Object<'_>, app: &App) {
     json.put("backoffSeconds", Number::seconds(app.backoff.first));
     json.put("backoffFactor", Number(app.backoff.factor.to_f64()));
     json.put("maxLaunchDelaySeconds", Number::seconds(app.backoff.max));
-    json.put(
-        "taskKillGracePeriodSeconds",
-        app.kill_grace.map(Number::seconds),
-    );
     strategies(json, "upgradeStrategy", app);
     if app.is_resident() {
         json.object("residency", |json| {
@@ -311,10 +302,7 @@ pub fn health_check(json: &mut Object<'_>, check: &HealthCheck) {
     json.put_some("portIndex", check.port_index);
     json.put_some("port", check.port);
     json.put_some("ipProtocol", check.ipv6.then_some("IPv6"));
-    json.put("gracePeriodSeconds", Number::seconds(check.grace_period));
-    json.put("intervalSeconds", Number::seconds(check.interval));
-    json.put("timeoutSeconds", Number::seconds(check.timeout));
-    json.put("maxConsecutiveFailures", check.max_consecutive_failures);
+    json.put_all(plain::HEALTH_CHECK, check);
     if check.protocol.is_by_agent() {
         json.put("delaySeconds", Number::seconds(check.delay));
     } else {
@@ -323,12 +311,7 @@ pub fn health_check(json: &mut Object<'_>, check: &HealthCheck) {
 }
 
 fn readiness_check(json: &mut Object<'_>, check: &ReadinessCheck) {
-    json.put("name", &check.name);
+    json.put_all(plain::READINESS_CHECK, check);
     json.put("protocol", if check.https { "HTTPS" } else { "HTTP" });
-    json.put("path", &check.path);
-    json.put("portName", &check.port_name);
-    json.put("intervalSeconds", Number::seconds(check.interval));
-    json.put("timeoutSeconds", Number::seconds(check.timeout));
     json.put("httpStatusCodesForReady", &check.statuses);
-    json.put("preserveLastResponse", check.preserve_last_response);
 }
