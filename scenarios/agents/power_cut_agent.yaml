@@ -4,7 +4,9 @@
 # are reported as having died with the host, and every job eventually completes.
 cluster: { masters: 3, agents: 6 }
 workload:
-  - service: { name: web, instances: 12 }
+  - apps:
+      definitions:
+        - { id: /web, cmd: ./web, instances: 12 }
   - batch: { name: etl, jobs: 60, every: 300ms, lasts: [200ms, 4s], settings: { retries_max: 50 } }
 faults:
   - { at: 5s, every: 700ms, times: 40, power_cut: random agent, for: 400ms }

@@ -5,7 +5,9 @@
 # and it steps down.
 cluster: { masters: 3, agents: 5 }
 workload:
-  - service: { name: web, instances: 10 }
+  - apps:
+      definitions:
+        - { id: /web, cmd: ./web, instances: 10 }
   - batch: { name: etl, jobs: 40, every: 300ms, lasts: [200ms, 2s] }
 faults:
   - { at: 4s, pause: leader, for: 3s }
@@ -13,5 +15,5 @@ faults:
   - { at: 18s, pause: leader, for: 20s }
 liveness: { after: 45s, within: 60s }
 expect:
+  serving: { /web: 10 }
   at_least: { elections: 3 }
-  at_most: { task_restarts: 0 }

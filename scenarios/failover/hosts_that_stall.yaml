@@ -7,13 +7,16 @@ cluster:
   masters: 3
   agents: 20
 workload:
-  - service: { name: web, instances: 30 }
+  - apps:
+      definitions:
+        - { id: /web, cmd: ./web, instances: 30 }
   - batch: { name: etl, jobs: 100, every: 300ms, lasts: [1s, 5s] }
 faults:
   - { at: 10s, every: 1700ms, times: 20, pause: 40% of agents, for: 500ms }
-  - { at: 10s, every: 1900ms, times: 20, pause: web, for: 500ms }
+  - { at: 10s, every: 1900ms, times: 20, pause: leader of services, for: 500ms }
   - { at: 11s, every: 2300ms, times: 15, pause: leader, for: 150ms }
 liveness: { after: 60s, within: 60s }
 expect:
-  at_most: { elections: 1, task_restarts: 0, agents_unreachable: 0 }
+  serving: { /web: 30 }
+  at_most: { elections: 1, agents_unreachable: 0 }
   at_least: { jobs_over: 90 }

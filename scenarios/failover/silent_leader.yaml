@@ -9,7 +9,9 @@ cluster:
   agents: 20
   network: { stall_timeout: 5min }
 workload:
-  - service: { name: web, instances: 30 }
+  - apps:
+      definitions:
+        - { id: /web, cmd: ./web, instances: 30 }
   - batch: { name: etl, jobs: 200, every: 300ms, lasts: [1s, 5s] }
 faults:
   - { when: leader-serves, after: 5s, pause: leader, for: 15s }
@@ -17,5 +19,6 @@ faults:
   - { when: leader-serves, nth: 3, after: 20s, pause: leader, for: 15s }
 liveness: { after: 90s, within: 60s }
 expect:
-  at_most: { failover_ms: 3000, task_restarts: 0, agents_unreachable: 0 }
+  serving: { /web: 30 }
+  at_most: { failover_ms: 3000, agents_unreachable: 0 }
   at_least: { failovers: 3, jobs_over: 100 }

@@ -6,7 +6,9 @@ cluster:
   master:
     leading: { agent_ping_timeout: 3s, agent_failover_timeout: 15s, mass_failure_timeout: 10min }
 workload:
-  - service: { name: web, instances: 12, settings: { unreachable_replace_after: 0s } }
+  - apps:
+      definitions:
+        - { id: /web, cmd: ./web, instances: 12, unreachableStrategy: { inactiveAfterSeconds: 0 } }
 faults:
   - { at: 10s, power_cut: masters, for: 20s }
   - { at: 10s, partition: { isolate: agent-1 }, for: 560s }

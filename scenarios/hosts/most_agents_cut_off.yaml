@@ -7,7 +7,9 @@ cluster:
   master:
     leading: { agent_ping_timeout: 3s, agent_failover_timeout: 15s, mass_failure_timeout: 10min }
 workload:
-  - service: { name: web, instances: 10, settings: { unreachable_replace_after: 0s } }
+  - apps:
+      definitions:
+        - { id: /web, cmd: ./web, instances: 10, unreachableStrategy: { inactiveAfterSeconds: 0 } }
 faults:
   - { at: 10s, partition: { isolate: [agent-1, agent-2, agent-3] }, for: 9min }
   - { at: 10min, partition: { isolate: [agent-1, agent-2, agent-3] }, for: 9min }

@@ -8,7 +8,9 @@ cluster:
   agents: 8
   master: { leading: { agent_ping_timeout: 5s, max_agent_ping_timeouts: 5 } }
 workload:
-  - service: { name: web, instances: 30 }
+  - apps:
+      definitions:
+        - { id: /web, cmd: ./web, instances: 30 }
 operations:
   - { at: 8s, operator: { maintenance: [agent-1, agent-2, agent-3] } }
   - { at: 18s, operator: { machines_down: [agent-1, agent-2, agent-3] } }

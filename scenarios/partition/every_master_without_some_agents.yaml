@@ -7,7 +7,9 @@ cluster:
   agents: 7
   master: { leading: { agent_reregister_timeout: 2min } }
 workload:
-  - service: { name: web, instances: 7 }
+  - apps:
+      definitions:
+        - { id: /web, cmd: ./web, instances: 7 }
 faults:
   - { at: 10s, partition: { isolate: master-1, against: [agent-1, agent-2] }, for: 8min }
   - { at: 10s, partition: { isolate: master-2, against: [agent-3, agent-4] }, for: 8min }

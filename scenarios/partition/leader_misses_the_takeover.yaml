@@ -4,7 +4,9 @@
 # once the messages arrive again.
 cluster: { masters: 3, agents: 4 }
 workload:
-  - service: { name: web, instances: 4 }
+  - apps:
+      definitions:
+        - { id: /web, cmd: ./web, instances: 4 }
 faults:
   - { at: 10s, partition: { isolate: leader, against: all agents }, for: 2min }
   - { at: 10s, drop: { to: leader, kind: prepare }, for: 30s }
@@ -12,4 +14,4 @@ faults:
 liveness: { after: 130s, within: 60s }
 expect:
   always: [masters.one-acting-leader]
-  at_most: { task_restarts: 0, agents_unreachable: 0 }
+  at_most: { task_starts: 4, agents_unreachable: 0 }

@@ -5,10 +5,12 @@ cluster:
   agents: 12
   master: { leading: { agent_ping_timeout: 3s, max_agent_ping_timeouts: 4 } }
 workload:
-  - service: { name: web, instances: 24 }
+  - apps:
+      definitions:
+        - { id: /web, cmd: ./web, instances: 24 }
 faults:
   - { at: 20s, partition: { isolate: leader, against: all agents }, for: 80s }
 liveness: { after: 100s, within: 60s }
 expect:
-  at_most: { elections: 2, task_restarts: 0, agents_unreachable: 0, tasks_killed: 0 }
+  at_most: { elections: 2, task_starts: 24, agents_unreachable: 0, tasks_killed: 0 }
   probes: [master.handed-over]

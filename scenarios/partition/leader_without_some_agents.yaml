@@ -4,7 +4,9 @@
 # A cut in one direction takes longer to notice than five pings of 3 s, so the pings are Mesos'.
 cluster: { masters: 3, agents: 12, master: { leading: { agent_ping_timeout: 15s } } }
 workload:
-  - service: { name: web, instances: 12 }
+  - apps:
+      definitions:
+        - { id: /web, cmd: ./web, instances: 12 }
 faults:
   - { at: 10s, partition: { isolate: leader, against: 6 agents }, for: 2min }
   - { at: 140s, partition: { isolate: leader, against: 4 agents, direction: in }, for: 2min }
@@ -12,4 +14,4 @@ faults:
 liveness: { after: 390s, within: 60s }
 expect:
   always: [masters.one-acting-leader]
-  at_most: { elections: 4, task_restarts: 0, agents_unreachable: 0, tasks_killed: 0 }
+  at_most: { elections: 4, task_starts: 12, agents_unreachable: 0, tasks_killed: 0 }

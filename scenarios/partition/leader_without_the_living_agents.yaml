@@ -4,7 +4,9 @@
 # never marked unreachable.
 cluster: { masters: 3, agents: 12 }
 workload:
-  - service: { name: web, instances: 24 }
+  - apps:
+      definitions:
+        - { id: /web, cmd: ./web, instances: 24 }
 faults:
   - { at: 20s, power_cut: [agent-1, agent-2, agent-3, agent-4, agent-5, agent-6, agent-7, agent-8], for: 2min }
   - { at: 20s, partition: { isolate: leader, against: all agents }, for: 2min }

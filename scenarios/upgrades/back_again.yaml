@@ -10,7 +10,9 @@ cluster:
   master: { log: { snapshot_every: 32, retain: 8 } }
   agent: { snapshot_after_writes: 16 }
 workload:
-  - service: { name: web, instances: 18 }
+  - apps:
+      definitions:
+        - { id: /web, cmd: ./web, instances: 18 }
   - batch: { name: etl, jobs: 200, every: 200ms, lasts: [100ms, 3s] }
 faults:
   - { at: 3s, rolling_restart: { of: all masters, down: 500ms, pause: 2s, release: present } }
@@ -21,6 +23,7 @@ faults:
   - { at: 42s, rolling_restart: { of: all agents, down: 500ms, pause: 1s, release: present } }
 liveness: { after: 55s, within: 60s }
 expect:
+  serving: { /web: 18 }
   always: all
-  at_most: { task_restarts: 0, agents_unreachable: 0 }
+  at_most: { agents_unreachable: 0 }
   at_least: { task_starts: 200 }

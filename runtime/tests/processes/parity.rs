@@ -156,7 +156,7 @@ impl Node {
 
 #[test]
 fn the_node_loop_does_what_the_simulator_did() {
-    let path = "../scenarios/failover/leader_dies_mid_offer.yaml";
+    let path = "../scenarios/frameworks/outside_frameworks_lose_their_leader.yaml";
     let plan = Plan::load(Path::new(path)).unwrap_or_else(|error| panic!("{path}: {error}"));
     let options = Options {
         timeline: false,

@@ -6,4 +6,3 @@ mod directories;
 mod expectations;
 mod explain;
 mod progress;
-mod scenarios;

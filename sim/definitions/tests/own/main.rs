@@ -10,6 +10,7 @@ mod network;
 mod operators;
 mod queue;
 mod refusals;
+mod shipped;
 mod verdicts;
 mod volumes;
 

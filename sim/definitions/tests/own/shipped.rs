@@ -22,6 +22,11 @@ fn scenarios(under: &Path) -> Vec<PathBuf> {
     found
 }
 
+fn load(file: &Path) -> Plan {
+    let plan = Plan::load_with(file, &tepui_definitions::schedulers());
+    plan.unwrap_or_else(|bad| panic!("{bad}"))
+}
+
 fn run(plan: &Plan, seed: u64) -> Outcome {
     Run::new(plan, seed, Options::default()).finish().0
 }
@@ -29,8 +34,8 @@ fn run(plan: &Plan, seed: u64) -> Outcome {
 /// The examples in the guide must work when users copy them.
 #[test]
 fn the_scenarios_of_the_guides_pass() {
-    check_first_example(include_str!("../../README.md"));
-    check_first_example(include_str!("../../docs/scenarios.md"));
+    check_first_example(include_str!("../../../README.md"));
+    check_first_example(include_str!("../../../docs/scenarios.md"));
 }
 
 fn check_first_example(guide: &str) {
@@ -40,7 +45,7 @@ fn check_first_example(guide: &str) {
     let (example, _) = example.split_once("```").expect("it ends");
     let file = std::env::temp_dir().join(format!("tepui-guide-{}.yaml", std::process::id()));
     std::fs::write(&file, example).unwrap();
-    let plan = Plan::load(&file).unwrap_or_else(|bad| panic!("{bad}"));
+    let plan = load(&file);
     std::fs::remove_file(&file).unwrap();
     let own = plan.scenario.seed.expect("the example names a seed");
     for seed in [own, 1, 2, 3] {
@@ -67,15 +72,14 @@ fn every_scenario_passes_and_repeats_itself_with_more_seeds() {
 
 /// Runs each scenario with its own seed, and with `more_seeds` others.
 fn check_every_scenario(more_seeds: u64) {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scenarios");
     let mut files = scenarios(&root);
-    // Skip the scenarios that need the readers of app and job definitions. The tests of
-    // `tepui-definitions` run them.
+    // `incidents` runs those.
     files.retain(|file| !file.starts_with(root.join("incidents")));
     assert!(files.len() >= 14, "only {} scenarios", files.len());
     let mut failed = Vec::new();
     for file in files {
-        let plan = Plan::load(&file).unwrap_or_else(|bad| panic!("{bad}"));
+        let plan = load(&file);
         let own = plan.scenario.seed.unwrap_or(1);
         for seed in std::iter::once(own).chain(100..100 + more_seeds) {
             let first = run(&plan, seed);
