@@ -5,12 +5,14 @@ mod hostile;
 mod named_volumes;
 mod operations;
 mod others;
+mod protocol;
 mod queue;
 mod random;
 mod schedulers;
 mod tasks;
 
 pub use named_volumes::with_named_volumes;
+pub use protocol::{answer, asked, ok, ordered, refused};
 pub use schedulers::{recall, reply};
 
 use crate::model::{About, Cluster};

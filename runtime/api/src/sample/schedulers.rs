@@ -11,11 +11,19 @@ const VERSION: &str = "2026-12-17T13:58:00.000Z";
 const EARLIER: &str = "2026-12-09T09:30:00.000Z";
 const WHY: &str = "No agent has 2 CPUs free: 24 of 24 have too few.";
 
+/// Each part responds to the questions and orders of one noun, and returns `None` for other calls.
+const PARTS: &[fn(&Call) -> Option<Reply>] = &[
+    // One line for each noun.
+];
+
 /// Responds as a scheduler with the apps `/shop/web` and `/shop/search` (which is being deployed),
 /// and the jobs `export`, `report` and `poll`. Its lists omit `/shop/db`, which has a volume and a
 /// failed deployment, and `/shop/admin`, which is sleeping.
 #[must_use]
 pub fn reply(call: &Call) -> Reply {
+    if let Some(reply) = PARTS.iter().find_map(|part| part(call)) {
+        return reply;
+    }
     let (path, query) = call.path.split_once('?').unwrap_or((&call.path, ""));
     let parts: Vec<&str> = path.split('/').skip(2).collect();
     let (status, mut body) = match (call.method, path.starts_with("/v2")) {
