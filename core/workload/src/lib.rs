@@ -11,6 +11,7 @@
 //! - `why`: why work did not fit ([`Explanation`]).
 //! - [`attempts`]: the life cycle of tasks that run to an end.
 //! - `kills`: tasks that are killed until they have ended ([`Kills`]).
+//! - `requests`: the [`Basis`] of a plan, and the results of requests with a [`RequestKey`].
 //!
 //! # One step of a scheduler
 //!
@@ -45,6 +46,7 @@ mod messages;
 mod named;
 mod pool;
 mod preemption;
+mod requests;
 mod why;
 
 pub use agent::Agent;
@@ -68,4 +70,7 @@ pub use pool::{
     OfferedVolume, Placement, Pool, VolumeCounts, is_maintenance_due, reservation_key,
 };
 pub use preemption::was_preempted;
+pub use requests::{
+    Basis, InvalidBasis, KeyError, REQUEST_RESULTS_MAX, RequestKey, RequestResult, RequestResults,
+};
 pub use why::{Explanation, FunnelRow, Reason, UnusedOffer, Waiting};
