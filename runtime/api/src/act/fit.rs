@@ -17,6 +17,9 @@ use tepui_services::{AppChange, Change, Mode, PathId};
 /// result.
 const STEPS_MAX: u64 = 10_000_000;
 
+/// How many times [`STEPS_MAX`] the checks of one list of changes may take together.
+const BUDGETS_MAX: usize = 10;
+
 /// The capacity check that a preview needs.
 #[derive(Clone, Debug, PartialEq)]
 pub enum RoomQuestion {
@@ -39,6 +42,8 @@ pub enum RoomQuestion {
     Drain(Vec<String>),
     /// Another check, to be made as if these definitions were already deployed.
     After(Vec<Value>, Box<RoomQuestion>),
+    /// Several checks. What one takes as deployed stays so for the later ones.
+    InOrder(Vec<RoomQuestion>),
 }
 
 /// How an app or a pod changes.
@@ -60,6 +65,8 @@ pub struct RoomAnswer {
     pub fits: Option<bool>,
     pub cannot_tell: bool,
     pub sentence: Option<String>,
+    /// The results of [`RoomQuestion::InOrder`]. The other fields stand for any that is missing.
+    pub each: Vec<RoomAnswer>,
 }
 
 impl RoomAnswer {
@@ -67,9 +74,25 @@ impl RoomAnswer {
     #[must_use]
     pub fn cannot_tell(why: &str) -> RoomAnswer {
         RoomAnswer {
-            fits: None,
             cannot_tell: true,
             sentence: Some(format!("Cannot tell whether it fits. {why}")),
+            ..RoomAnswer::default()
+        }
+    }
+
+    fn of_failure(why: &Failure) -> RoomAnswer {
+        let mut why = crate::text::ended(&why.to_string());
+        if let Some(first) = why.get_mut(..1) {
+            first.make_ascii_uppercase();
+        }
+        RoomAnswer::cannot_tell(&why)
+    }
+
+    fn decided(fits: bool, sentence: String) -> RoomAnswer {
+        RoomAnswer {
+            fits: Some(fits),
+            sentence: Some(sentence),
+            ..RoomAnswer::default()
         }
     }
 
@@ -106,11 +129,7 @@ impl RoomAnswer {
             Verdict::DoesNotFit(shortfalls) => (false, otherwise(&shortfalls)),
             Verdict::CannotTell(reason) => return RoomAnswer::cannot_tell(&reason.to_string()),
         };
-        RoomAnswer {
-            fits: Some(fits),
-            cannot_tell: false,
-            sentence: Some(sentence),
-        }
+        RoomAnswer::decided(fits, sentence)
     }
 }
 
@@ -136,6 +155,41 @@ impl Preview {
         let Some(answer) = context.request.room else {
             return Err(Need::Room(question).into());
         };
+        self.insert_room(place, answer);
+        Ok(())
+    }
+
+    /// As [`Self::add_room`], for the previews of a list of changes, in their order. Each comes
+    /// with the definition that its change deploys. `earlier` is deployed before all of them.
+    pub fn add_rooms<'a>(
+        parts: impl IntoIterator<Item = (&'a mut Preview, Option<&'a Value>)>,
+        earlier: &[Value],
+        context: &Context<'_>,
+    ) -> Result<(), Stop> {
+        let mut deployed = earlier.to_vec();
+        let mut questions = Vec::new();
+        let mut waiting = Vec::new();
+        for (preview, definition) in parts {
+            if let Some((place, question)) = preview.room.take() {
+                let before = std::mem::take(&mut deployed);
+                questions.push(RoomQuestion::After(before, Box::new(question)));
+                waiting.push((preview, place));
+            }
+            deployed.extend(definition.cloned());
+        }
+        if questions.is_empty() {
+            return Ok(());
+        }
+        let Some(answer) = context.request.room else {
+            return Err(Need::Room(RoomQuestion::InOrder(questions)).into());
+        };
+        for (index, (preview, place)) in waiting.into_iter().enumerate() {
+            preview.insert_room(place, answer.each.get(index).unwrap_or(answer));
+        }
+        Ok(())
+    }
+
+    fn insert_room(&mut self, place: usize, answer: &RoomAnswer) {
         self.fits = answer.fits;
         self.cannot_tell = answer.cannot_tell;
         let place = place.min(self.effects.len());
@@ -145,7 +199,6 @@ impl Preview {
         {
             *count += 1;
         }
-        Ok(())
     }
 }
 
@@ -156,26 +209,21 @@ impl RoomQuestion {
     /// `STEPS_MAX` steps, but the time to read the export is not limited.
     #[must_use]
     pub fn answer(&self, export: &Export) -> RoomAnswer {
-        self.try_answer(export).unwrap_or_else(|why| {
-            let mut why = crate::text::ended(&why.to_string());
-            if let Some(first) = why.get_mut(..1) {
-                first.make_ascii_uppercase();
-            }
-            RoomAnswer::cannot_tell(&why)
-        })
+        self.try_answer(export)
+            .unwrap_or_else(|why| RoomAnswer::of_failure(&why))
     }
 
     fn try_answer(&self, export: &Export) -> Result<RoomAnswer, Failure> {
         let mut capacity = Capacity::of(export)?;
         capacity.set_steps(STEPS_MAX);
-        self.ask(&mut capacity, export, &[])
+        self.ask(&mut capacity, export, &mut Vec::new())
     }
 
     fn ask(
         &self,
         capacity: &mut Capacity<'_>,
         export: &Export,
-        earlier_jobs: &[Job],
+        earlier_jobs: &mut Vec<Job>,
     ) -> Result<RoomAnswer, Failure> {
         match self {
             RoomQuestion::App {
@@ -210,7 +258,6 @@ impl RoomQuestion {
             }
             RoomQuestion::Drain(ids) => of_drain(capacity, export, ids),
             RoomQuestion::After(earlier, question) => {
-                let mut jobs = Vec::new();
                 for definition in earlier {
                     let is_job = tepui_formats::is_job(definition);
                     let scheduler = question.scheduler(export, is_job)?;
@@ -219,15 +266,33 @@ impl RoomQuestion {
                         // The earlier definition's rolling update is not checked here. Only the
                         // capacity that it uses once it is deployed matters.
                         capacity.keep_programs(&scheduler, &mut change, &[]);
-                        capacity.assume(&scheduler, &change)?;
+                        if capacity.assume(&scheduler, &change).is_err() {
+                            capacity.assume(&scheduler, &without_domains(change))?;
+                        }
                     } else if let Some(job) = read_job(export, &scheduler, definition) {
                         if runs_at_once(definition) {
                             capacity.assume_run(&scheduler, &job)?;
                         }
-                        jobs.push(job);
+                        earlier_jobs.push(job);
                     }
                 }
-                question.ask(capacity, export, &jobs)
+                question.ask(capacity, export, earlier_jobs)
+            }
+            RoomQuestion::InOrder(questions) => {
+                capacity.set_steps(STEPS_MAX * questions.len().min(BUDGETS_MAX) as u64);
+                let mut each = Vec::new();
+                let mut rest = RoomAnswer::default();
+                for question in questions {
+                    match question.ask(capacity, export, earlier_jobs) {
+                        Ok(answer) => each.push(answer),
+                        // What this change takes from the later ones is unknown too.
+                        Err(why) => {
+                            rest = RoomAnswer::of_failure(&why);
+                            break;
+                        }
+                    }
+                }
+                Ok(RoomAnswer { each, ..rest })
             }
         }
     }
@@ -293,11 +358,8 @@ fn of_run(
         && !export.gaps.contains(&Gap::HiddenJobs)
         && let Err(why) = jobs.check_parents(&job, earlier)
     {
-        return Ok(RoomAnswer {
-            fits: Some(false),
-            cannot_tell: false,
-            sentence: Some(format!("The scheduler would refuse it: {why}.")),
-        });
+        let sentence = format!("The scheduler would refuse it: {why}.");
+        return Ok(RoomAnswer::decided(false, sentence));
     }
     let waits = |all: &[Shortfall]| format!("Does not fit now: a run would wait. {}", all[0].why);
     let fits = "Fits: there is capacity for a run now.";
@@ -309,6 +371,20 @@ fn read_change(definition: &Value) -> Result<Change, Failure> {
         Ok((change, _)) => Ok(change),
         Err(_) => Err("the definition cannot be read".into()),
     }
+}
+
+fn has_domains(change: &Change) -> bool {
+    let mut found = false;
+    let mut change = change.clone();
+    change.each_app(&mut |app| found |= !app.routing.published.is_empty());
+    found
+}
+
+/// A domain needs no capacity. In the export, it may still belong to another app of the same file,
+/// which gives it up.
+fn without_domains(mut change: Change) -> Change {
+    change.each_app(&mut |app| app.routing.published.clear());
+    change
 }
 
 fn of_app(
@@ -363,14 +439,15 @@ fn of_change(
 ) -> Result<RoomAnswer, Failure> {
     let prediction = match capacity.predict(scheduler, change, true) {
         Err(Error::Refused(tepui_services::Error::TooManyDeployments(most))) => {
-            return Ok(RoomAnswer {
-                fits: Some(false),
-                cannot_tell: false,
-                sentence: Some(format!(
-                    "Does not fit now: the scheduler allows {} at once. Wait until one finishes.",
-                    counted(most, "deployment")
-                )),
-            });
+            let sentence = format!(
+                "Does not fit now: the scheduler allows {} at once. Wait until one finishes.",
+                counted(most, "deployment")
+            );
+            return Ok(RoomAnswer::decided(false, sentence));
+        }
+        Err(Error::Refused(_)) if has_domains(change) => {
+            let change = without_domains(change.clone());
+            return of_change(capacity, scheduler, &change, otherwise);
         }
         other => other?,
     };

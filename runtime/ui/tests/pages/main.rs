@@ -44,6 +44,7 @@ static NO_SENTENCE: RoomAnswer = RoomAnswer {
     fits: None,
     cannot_tell: false,
     sentence: None,
+    each: Vec::new(),
 };
 
 impl<'a> TestRequest<'a> {

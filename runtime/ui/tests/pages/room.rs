@@ -50,8 +50,8 @@ fn a_preview_asks_for_room_and_shows_the_answer() {
     assert_eq!((&*id, change), ("/shop/web", AppQuestion::Define(app)));
     let answer = RoomAnswer {
         fits: Some(false),
-        cannot_tell: false,
         sentence: Some("Does not fit.".into()),
+        ..RoomAnswer::default()
     };
     let asked = TestRequest {
         room: Some(&answer),
