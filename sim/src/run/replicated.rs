@@ -56,8 +56,10 @@ impl Run<'_> {
     }
 
     /// Checks that each running replicated scheduler has a leader that is subscribed to the master,
-    /// and that all instances of that scheduler know this leader's address.
+    /// and that all instances of that scheduler know this leader's address. Under an upgraded
+    /// master, the leader must be upgraded if any instance is.
     pub(super) fn instances_agree(&self) -> Result<(), String> {
+        let is_upgraded = |node| self.world.node(node).format.is_present();
         for group in &self.world.groups {
             let leader = group
                 .leader(&self.world)
@@ -71,6 +73,11 @@ impl Run<'_> {
                     let name = self.names(&[node]);
                     let found = instance.leader();
                     return Err(format!("{name} follows {found:?}, not {address:?}"));
+                }
+                let is_led_by_old = leader.is_some_and(|(node, _)| !is_upgraded(node));
+                if is_led_by_old && is_upgraded(node) && self.leader().is_some_and(is_upgraded) {
+                    let name = self.names(&[node]);
+                    return Err(format!("{name} is upgraded, but has not taken over"));
                 }
             }
         }

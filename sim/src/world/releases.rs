@@ -7,6 +7,8 @@ use crate::scenario::Release;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::sync::LazyLock;
+use tepui_core::message::replicated::ToMaster;
+use tepui_core::message::scheduler::Call;
 use tepui_core::wire::{self, Format};
 use tepui_scenario::invariants::NEIGHBOURS;
 
@@ -54,6 +56,14 @@ impl World {
     pub(super) fn convert_payload_for(&mut self, node: NodeIndex, payload: &mut Payload) {
         if !self.nodes[node.slot()].format.is_present() {
             with_message!(payload, message => self.convert_to_former(node, message));
+            // An old instance reports its version. An old master elects without regard to
+            // versions, as if all instances were old.
+            if let Payload::SchedulerToMaster(message) = payload
+                && let Call::Replicated(call) = &mut message.call
+                && let ToMaster::Join { version, .. } = &mut **call
+            {
+                *version = wire::PREVIOUS;
+            }
         }
     }
 }

@@ -32,8 +32,8 @@ const ALONE_FACTOR: u32 = 10;
 /// Whether a replicated scheduler has a leading replica, as this master sees it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Seat {
-    /// This master was just elected. It reserves the scheduler's leadership for the instance that
-    /// the registry records as its leader, and waits for that instance to connect.
+    /// The master waits for the instance that the registry records as the leader to connect. Either
+    /// this master was just elected, or that instance has left and its successor would be outdated.
     Reserved { since: Time, lasts: Duration },
     /// No connected instance leads. The instance that the registry records as the leader may
     /// continue its term if it joins before another is elected.
@@ -320,10 +320,22 @@ impl Election {
         }
     }
 
+    /// The leader's connection, if the leader is outdated and an upgraded instance would win the
+    /// election. A master's API needs a scheduler of the master's own release.
+    fn superseded_leader(&self) -> Option<Peer> {
+        let leader = self.leader()?;
+        let (_, candidate) = self.members.candidate()?;
+        let is_superseded = self.members.get(leader)?.is_outdated() && !candidate.is_outdated();
+        is_superseded.then_some(leader)
+    }
+
     /// Begins an election if one is due.
     pub(super) fn review(&mut self, cx: &mut Context<'_>) {
         if self.deadline().is_some_and(|at| at <= cx.now().mono) {
             self.vacate(cx);
+        }
+        if let Some(leader) = self.superseded_leader() {
+            self.dismiss(leader, "an upgraded instance takes over", cx);
         }
         let (Seat::Vacant, Some((peer, member))) = (&self.seat, self.members.candidate()) else {
             return;
@@ -385,6 +397,14 @@ impl Election {
             let address = member.address();
             cx.notice(&self.name, format!("{address} no longer leads: {why}"));
             self.vacate(cx);
+            let successor = self.members.candidate();
+            if !member.is_outdated() && successor.is_some_and(|(_, next)| next.is_outdated()) {
+                // An instance that has abdicated or lost its connection joins again at once, and
+                // would take over from the outdated one. So wait for it.
+                let since = cx.now().mono;
+                let lasts = RESUME_WITHIN;
+                self.seat = Seat::Reserved { since, lasts };
+            }
         }
     }
 

@@ -2,6 +2,7 @@
 //! last sent a message.
 
 use crate::ids::Peer;
+use crate::wire;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use serde::{Deserialize, Serialize};
@@ -42,6 +43,11 @@ impl Member {
     pub(super) const fn silent(&self) -> u32 {
         self.silent
     }
+
+    /// Whether the instance runs an earlier release than this master.
+    pub(super) const fn is_outdated(&self) -> bool {
+        self.version < wire::VERSION
+    }
 }
 
 /// The connected instances of one replicated scheduler, keyed by their connection.
@@ -79,14 +85,14 @@ impl Members {
         found.map(|(peer, _)| peer)
     }
 
-    /// The instance to elect: the oldest connection among the most responsive instances. An
-    /// instance that has stepped down has the newest connection, so it is elected only if there is
-    /// no other.
+    /// The instance to elect. Among the most responsive instances, it is one that is not outdated,
+    /// and among those the one with the oldest connection. An instance that has stepped down has
+    /// the newest connection, so it is elected only if no other is as good.
     pub(super) fn candidate(&self) -> Option<(Peer, &Member)> {
         // Rank an instance that has sent nothing for one interval the same as one that has just
         // sent a message, because a full interval may pass between two pings of a healthy instance.
         self.iter()
-            .min_by_key(|(_, member)| member.silent.saturating_sub(1))
+            .min_by_key(|(_, member)| (member.silent.saturating_sub(1), member.is_outdated()))
     }
 
     pub(super) fn insert(&mut self, peer: Peer, member: Member) {

@@ -9,6 +9,10 @@
 //! - Only the connection of the current term may subscribe under the scheduler's framework id.
 //!
 //! Timeouts decide only when an election begins. Safety does not depend on them.
+//!
+//! # During an upgrade
+//! An instance of an earlier release than the master's leads only while no upgraded instance is
+//! connected and responsive. The takeover is an ordinary election, so it restarts no task.
 
 mod context;
 mod election;

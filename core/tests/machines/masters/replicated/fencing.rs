@@ -6,11 +6,13 @@ use crate::masters::script::subscribe;
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::ids::{FrameworkId, MasterId, Peer};
+use tepui_core::master::Input;
 use tepui_core::message::Reject;
 use tepui_core::message::replicated::{
     PART_BYTES_MAX, PARTS_IN_FLIGHT_MAX, Part, ToInstance, ToMaster,
 };
 use tepui_core::message::scheduler::{self, Call, CallId, ToScheduler};
+use tepui_core::wire;
 
 const MASTER: MasterId = MasterId(1);
 
@@ -24,13 +26,22 @@ fn send(cluster: &mut Cluster, peer: Peer, message: ToMaster) {
 }
 
 fn join(cluster: &mut Cluster, instance: u64, term: Option<u64>) -> Peer {
+    join_with_version(cluster, instance, term, wire::VERSION)
+}
+
+fn join_with_version(
+    cluster: &mut Cluster,
+    instance: u64,
+    term: Option<u64>,
+    version: u16,
+) -> Peer {
     let peer = cluster.connect();
     let join = ToMaster::Join {
         name: "table".into(),
         instance,
         address: format!("instance-{instance}"),
         term,
-        version: tepui_core::wire::VERSION,
+        version,
         directives: None,
     };
     send(cluster, peer, join);
@@ -128,4 +139,39 @@ fn a_leader_that_ignores_the_window_is_dismissed() {
     }
     cluster.run_for(Duration::from_millis(50));
     assert_eq!(stored(&cluster), window);
+}
+
+fn term_of(cluster: &Cluster, peer: Peer) -> Option<u64> {
+    lead(cluster, peer).map(|(term, _)| term)
+}
+
+#[test]
+fn an_upgraded_instance_takes_over_and_keeps_the_lead_while_it_lives() {
+    let mut cluster = Cluster::start(1, 1);
+    cluster.elect();
+    let old = join_with_version(&mut cluster, 1, None, wire::PREVIOUS);
+    let old_standby = join_with_version(&mut cluster, 2, None, wire::PREVIOUS);
+    let (_, framework) = lead(&cluster, old).unwrap();
+    assert!(!cluster.closed(old));
+
+    let upgraded = join(&mut cluster, 3, None);
+    assert!(cluster.closed(old));
+    assert_eq!(lead(&cluster, upgraded), Some((2, framework)));
+    let returned = join_with_version(&mut cluster, 1, Some(1), wire::PREVIOUS);
+
+    // The upgraded instance abdicates: it closes its connection, and opens another one.
+    cluster.input(MASTER, Input::Disconnected { peer: upgraded });
+    cluster.run_for(Duration::from_millis(200));
+    let upgraded = join(&mut cluster, 3, None);
+    assert_eq!(term_of(&cluster, upgraded), Some(3));
+    assert_eq!(term_of(&cluster, old_standby), None);
+    assert_eq!(term_of(&cluster, returned), None);
+
+    // Once it is gone, an outdated scheduler is better than none.
+    cluster.input(MASTER, Input::Disconnected { peer: upgraded });
+    for peer in [old_standby, returned] {
+        send(&mut cluster, peer, ToMaster::Ping { number: 1 });
+    }
+    cluster.run_for(Duration::from_secs(1));
+    assert_eq!(term_of(&cluster, old_standby), Some(4));
 }
