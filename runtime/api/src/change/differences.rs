@@ -1,8 +1,117 @@
 //! Finds the innermost settings in which two definitions differ.
 
+use super::{NAMED, published};
 use crate::query::start;
+use crate::schedulers::editor::is_empty;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeSet;
+use std::mem::discriminant;
+
+/// The settings whose keys the user chooses.
+const MAPS: [&str; 4] = ["env", "environment", "labels", "secrets"];
+
+/// The maximum size of a setting's old and new value together, if a plan has them.
+const SHOWN_BYTES_MAX: usize = 200;
+
+/// A changed setting in a plan. It has no secret value.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Setting {
+    Image {
+        old: String,
+        new: String,
+    },
+    /// An absent value is null.
+    Shown {
+        path: String,
+        old: Value,
+        new: Value,
+    },
+    /// The path of a setting whose values are long, or may be secret.
+    Hidden(String),
+    /// The number of further settings.
+    More(usize),
+    Published(String),
+    Unpublished(String),
+    Redirected {
+        address: String,
+        to: String,
+    },
+    /// A setting of an address that stays published.
+    OfAddress {
+        address: String,
+        key: String,
+        old: String,
+        new: String,
+    },
+    /// The number of further changes of `publish`.
+    MorePublished(usize),
+}
+
+/// The first differences between two definitions that both include their defaults. If `written`,
+/// the user's text of `new`, has a changed setting, the result has its spelling.
+#[must_use]
+pub fn settings(old: &Value, new: &Value, written: &Value) -> Vec<Setting> {
+    let mut settings = published::changes(&old["publish"], &new["publish"]);
+    if settings.len() > NAMED {
+        let more = settings.drain(NAMED..).count();
+        settings.push(Setting::MorePublished(more));
+    }
+    let mut differences = Vec::new();
+    for key in different_keys(old, new) {
+        if key == "publish" {
+            continue;
+        }
+        // `new` omits an empty map, but the user who has emptied it should see what it loses.
+        let is_map = MAPS.contains(&key.as_str()) && written[key].is_object();
+        let after = match &new[key] {
+            Value::Null if is_map && is_empty(&written[key]) => written,
+            _ => new,
+        };
+        for mut one in below(key, [old, after]) {
+            // This key comes and goes with the deadline, which has its own line.
+            if one.path == "rollout.autoRevert" && (one.old.is_null() || one.new.is_null()) {
+                continue;
+            }
+            if one.path == *key && discriminant(&written[key]) == discriminant(one.new) {
+                one.new = &written[key];
+            }
+            differences.push(one);
+        }
+    }
+    settings.extend(differences.iter().take(NAMED).map(Difference::masked));
+    if differences.len() > NAMED {
+        settings.push(Setting::More(differences.len() - NAMED));
+    }
+    settings
+}
+
+/// One sentence for each setting.
+#[must_use]
+pub fn in_words(settings: &[Setting]) -> Vec<String> {
+    let sentence = |setting: &Setting| match setting {
+        Setting::Image { old, new } => format!("Changes image {old} to {new}."),
+        Setting::Shown { path, old, new } => match (old, new) {
+            (_, Value::Null) => format!("Removes {path}, which is {old}."),
+            (Value::Null, _) => format!("Sets {path} to {new}."),
+            _ => format!("Changes {path} from {old} to {new}."),
+        },
+        Setting::Hidden(path) => format!("Changes {path}."),
+        Setting::More(count) => format!("And {count} more settings."),
+        Setting::Published(address) => format!("Publishes {address}."),
+        Setting::Unpublished(address) => format!("Stops publishing {address}."),
+        Setting::Redirected { address, to } => format!("Redirects {address} to {to}."),
+        Setting::OfAddress {
+            address,
+            key,
+            old,
+            new,
+        } => format!("Changes {key} of {address} from {old} to {new}."),
+        Setting::MorePublished(count) => format!("And {count} more changes of publish."),
+    };
+    let sentences = settings.iter().map(sentence);
+    sentences.map(|text| start(&text, 500).into()).collect()
+}
 
 /// A setting with its old and new value. An absent value is null.
 pub(crate) struct Difference<'a> {
@@ -16,11 +125,34 @@ pub(crate) struct Difference<'a> {
 impl Difference<'_> {
     /// If the setting is the image name, describes the change, as in `image shop:v2 to shop:v3`.
     pub fn of_image(&self) -> Option<String> {
+        let [old, new] = self.images()?;
+        Some(format!("image {old} to {new}"))
+    }
+
+    fn images(&self) -> Option<[&str; 2]> {
         let is_image = ["container.docker.image", "container.image"].contains(&&*self.path);
         let is_image = is_image || self.path.ends_with("].image.id");
         let old = self.old.as_str()?;
         let new = self.new.as_str()?;
-        is_image.then(|| format!("image {} to {}", start(old, 200), start(new, 200)))
+        is_image.then(|| [start(old, 200), start(new, 200)])
+    }
+
+    fn masked(&self) -> Setting {
+        if let Some([old, new]) = self.images() {
+            return Setting::Image {
+                old: old.to_string(),
+                new: new.to_string(),
+            };
+        }
+        let bytes = self.old.to_string().len() + self.new.to_string().len();
+        if bytes >= SHOWN_BYTES_MAX || self.may_be_secret() {
+            return Setting::Hidden(self.path.clone());
+        }
+        Setting::Shown {
+            path: self.path.clone(),
+            old: self.old.clone(),
+            new: self.new.clone(),
+        }
     }
 
     pub fn may_be_secret(&self) -> bool {

@@ -4,15 +4,16 @@
 mod apps;
 mod compare;
 pub mod data;
-pub(crate) mod differences;
+pub mod differences;
 mod fit;
 mod groups;
 mod ignored;
 mod jobs;
+mod list;
 mod plan;
+mod published;
 mod queue;
 mod rollout;
-mod routing;
 mod separation;
 #[cfg(test)]
 mod tests;
@@ -20,6 +21,7 @@ mod volumes;
 pub mod words;
 
 pub use compare::job_basis;
+pub use list::CHANGES_MAX;
 pub(crate) use plan::Plan;
 pub use separation::DataEffect;
 
@@ -237,6 +239,9 @@ pub enum Change {
     RetrySubmission { submission: String },
     /// Start the members of a submission that are held after a restore of the masters.
     ReleaseSubmission { submission: String },
+    /// Deploy up to 1,000 definitions in one step: all of them, or none. They are either apps, pods
+    /// and groups, whose instances start in this order, or jobs.
+    All { changes: Vec<Change> },
 }
 
 /// What a change will do.
@@ -260,6 +265,15 @@ pub struct Planned {
     /// The volumes that the change leaves behind, and those that start empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub data: Vec<DataEffect>,
+    /// Whether the change deletes the data of a volume at once.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub deletes_data: bool,
+    /// For definitions that need a load balancer: how many the cluster has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub balancers: Option<usize>,
+    /// For `all`: the preview of each change. Its capacity check counts the changes before it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub parts: Vec<Planned>,
 }
 
 /// A change that the scheduler has accepted.
@@ -284,13 +298,19 @@ pub struct Done {
     /// The id of the operation, if the change has started one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<String>,
-    /// Whether an earlier request with the same key or id had already submitted that work, or
-    /// started that operation.
+    /// Whether an earlier request with the same key or id had already made the change.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub repeated: bool,
     /// The same as in the preview.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub data: Vec<DataEffect>,
+    /// For an unchanged app or pod that has not recovered from its last deployment: how that
+    /// deployment failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed_before: Option<String>,
+    /// For `all`: the result of each change.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub parts: Vec<Done>,
 }
 
 impl Change {
@@ -332,7 +352,7 @@ impl Change {
     }
 
     #[must_use]
-    pub const fn api(&self) -> Api {
+    pub fn api(&self) -> Api {
         match self.verb() {
             Verb::UpdateApps | Verb::ManageData => Api::Marathon,
             _ => Api::Chronos,
@@ -366,8 +386,9 @@ impl Change {
 
     /// The permission that the change requires.
     #[must_use]
-    pub const fn verb(&self) -> Verb {
+    pub fn verb(&self) -> Verb {
         match self {
+            Change::All { changes } => changes.first().map_or(Verb::UpdateApps, Change::verb),
             Change::RunJob { .. }
             | Change::Abort { .. }
             | Change::Release { .. }
@@ -389,7 +410,8 @@ impl Change {
     #[must_use]
     pub fn object(&self) -> Object {
         match self {
-            Change::PutGroup { .. }
+            Change::All { .. }
+            | Change::PutGroup { .. }
             | Change::DestroyGroup { .. }
             | Change::Rollback { .. }
             | Change::Cancel { .. } => Object::All,
@@ -439,6 +461,7 @@ impl Change {
             | Change::Abort { job }
             | Change::Release { job }
             | Change::DeleteJob { job } => job,
+            Change::All { changes } => changes.first().map_or("", Change::name),
         }
     }
 
@@ -449,6 +472,7 @@ impl Change {
         let list = self.api().things();
         let name = self.name();
         match (self, self.api()) {
+            (Change::All { .. }, _) => of.link(&[list], &[]),
             (Change::Rollback { .. } | Change::Cancel { .. }, _) => of.link(&["deployments"], &[]),
             (
                 Change::BackUp {
@@ -485,17 +509,16 @@ impl Change {
         }
     }
 
-    /// Asks the scheduler what the change would do. With `may_force`, the change may override a
-    /// deployment in progress, and the preview then warns about that.
-    pub(crate) fn plan(&self, to: &mut Connection<'_>, may_force: bool) -> Result<Plan, Stop> {
-        // An empty name would address the list of all apps or jobs.
+    /// Refuses a change without a name, and a definition with a key that is invalid or would have
+    /// no effect. Returns the change with the long form of its definition.
+    pub(crate) fn checked(&self) -> Result<Change, Refusal> {
         let is_root = matches!(self, Change::PutGroup { .. }) && self.name() == "/";
         if self.name().trim_matches(['/', ' ']).is_empty() && !is_root {
             let key = match self.api() {
                 Api::Marathon => "id",
                 Api::Chronos => "name",
             };
-            return Err(Refusal::Invalid(format!("The {key} is missing.")).into());
+            return Err(Refusal::Invalid(format!("The {key} is missing.")));
         }
         let ignored = self.ignored_keys();
         if !ignored.is_empty() {
@@ -503,16 +526,24 @@ impl Change {
                 .iter()
                 .take(NAMED)
                 .map(|one| start(&one.message, 500));
-            return Err(Refusal::Invalid(Vec::from_iter(sentences).join(" ")).into());
+            return Err(Refusal::Invalid(Vec::from_iter(sentences).join(" ")));
         }
-        // Previews compare the definition with the scheduler's, which has only long forms.
         let mut long = self.clone();
         let expanded = long.expand();
         if let Some(error) = expanded.iter().flat_map(Expanded::errors).next() {
             let text = format!("{}.", start(&short::describe(error), 1000));
-            return Err(Refusal::Invalid(text).into());
+            return Err(Refusal::Invalid(text));
         }
+        Ok(long)
+    }
+
+    /// Asks the scheduler what the change would do. With `may_force`, the change may override a
+    /// deployment in progress, and the preview then warns about that.
+    pub(crate) fn plan(&self, to: &mut Connection<'_>, may_force: bool) -> Result<Plan, Stop> {
+        let long = self.checked()?;
+        let is_root = self.name() == "/";
         match self {
+            Change::All { .. } => Err(Refusal::Invalid("Send one change.".into()).into()),
             Change::Promote { .. } | Change::Pause { .. } | Change::Resume { .. } => {
                 rollout::plan(self, to)
             }

@@ -1,18 +1,13 @@
 //! A change that is ready to be sent, with its preview.
 
-use super::differences::{Difference, below, different_keys};
-use super::{Done, NAMED, Planned, data, routing};
+use super::differences::{in_words, settings};
+use super::{Done, NAMED, Planned, data};
 use crate::act::Preview;
 use crate::query::start;
-use crate::schedulers::editor::is_empty;
 use crate::schedulers::{Call, ChangeReport, Connection, Stop};
 use serde::Deserialize;
 use serde_json::Value;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::mem::discriminant;
-
-/// The settings whose keys the user chooses.
-const MAPS: [&str; 4] = ["env", "environment", "labels", "secrets"];
 
 /// A validated change, together with the scheduler request that applies it.
 pub(crate) struct Plan {
@@ -83,49 +78,8 @@ impl Plan {
     /// Describes the differences between two definitions that both include their defaults. If
     /// `written`, the user's text of `new`, has a changed setting, its spelling is shown.
     pub(super) fn say_differences(&mut self, [old, new]: [&Value; 2], written: &Value) {
-        routing::say_published(self, old, new);
-        let mut differences = Vec::new();
-        for key in different_keys(old, new)
-            .into_iter()
-            .filter(|key| *key != "publish")
-        {
-            // `new` omits an empty map, but the user who has emptied it should see what it loses.
-            let is_map = MAPS.contains(&key.as_str()) && written[key].is_object();
-            let after = match &new[key] {
-                Value::Null if is_map && is_empty(&written[key]) => written,
-                _ => new,
-            };
-            for mut one in below(key, [old, after]) {
-                // This key comes and goes with the deadline, which has its own line.
-                if one.path == "rollout.autoRevert" && (one.old.is_null() || one.new.is_null()) {
-                    continue;
-                }
-                if one.path == *key && discriminant(&written[key]) == discriminant(one.new) {
-                    one.new = &written[key];
-                }
-                differences.push(one);
-            }
-        }
-        self.say_each(differences.into_iter());
-    }
-
-    pub(super) fn say_each<'a>(&mut self, mut differences: impl Iterator<Item = Difference<'a>>) {
-        for one in differences.by_ref().take(NAMED) {
-            let [before, after] = [one.old, one.new].map(Value::to_string);
-            let is_shown = before.len() + after.len() < 200 && !one.may_be_secret();
-            let key = &one.path;
-            self.say(match (one.of_image(), is_shown) {
-                (Some(image), _) => format!("Changes {image}."),
-                (_, true) if one.new.is_null() => format!("Removes {key}, which is {before}."),
-                (_, true) if one.old.is_null() => format!("Sets {key} to {after}."),
-                (_, true) => format!("Changes {key} from {before} to {after}."),
-                (_, false) => format!("Changes {key}."),
-            });
-        }
-        match differences.count() {
-            0 => {}
-            more => self.say(format!("And {more} more settings.")),
-        }
+        let sentences = in_words(&settings(old, new, written));
+        self.planned.preview.effects.extend(sentences);
     }
 
     /// Sends the change.
@@ -163,6 +117,7 @@ impl Plan {
             operation: text("id").filter(|_| self.starts_operation),
             repeated: self.continued.repeated || body["repeated"] == true,
             data: self.planned.data,
+            ..Done::default()
         })
     }
 }

@@ -51,6 +51,9 @@ fn resolved<'a>(schemas: &'a Value, schema: &'a Value) -> &'a Value {
 /// A value that has every field of the schema, none with its default.
 fn example(schemas: &Value, schema: &Value) -> Value {
     let schema = resolved(schemas, schema);
+    if let Some(first) = schema["oneOf"].get(0) {
+        return example(schemas, first);
+    }
     match schema["type"].as_str().unwrap() {
         _ if schema["const"].is_string() => schema["const"].clone(),
         "string" => json!("2027-01-01T00:00:00Z"),

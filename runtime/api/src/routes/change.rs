@@ -42,10 +42,14 @@ pub struct ChangeOptions {
     /// The entries of the preview's `needs_order` that may start empty.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub start_empty: Vec<String>,
+    /// A random text of up to 128 ASCII characters. If the request is sent again with the
+    /// same key, it changes nothing and returns the first result.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
 }
 
 /// The names of the fields of [`ChangeOptions`].
-const OPTIONS: [&str; 7] = [
+const OPTIONS: [&str; 8] = [
     "framework",
     "force",
     "dry_run",
@@ -53,6 +57,7 @@ const OPTIONS: [&str; 7] = [
     "typed",
     "earlier",
     "start_empty",
+    "key",
 ];
 
 /// The preview for a dry run, and otherwise the result.
@@ -61,7 +66,7 @@ const OPTIONS: [&str; 7] = [
 #[serde(untagged)]
 pub enum Changed {
     Planned(Box<Planned>),
-    Done(Done),
+    Done(Box<Done>),
 }
 
 fn invalid(error: &serde_json::Error) -> Refusal {
@@ -115,6 +120,7 @@ impl ChangeRequest {
             typed: Some(body.get("typed").trim().to_string()),
             earlier: Vec::new(),
             start_empty: body.all("start_empty").map(String::from).collect(),
+            key: Some(body.get("key").to_string()).filter(|key| !key.is_empty()),
         };
         let change = serde_json::from_value(fields.into()).map_err(|error| invalid(&error))?;
         Ok(ChangeRequest { change, options })
@@ -128,9 +134,11 @@ pub fn preview(context: &Context<'_>) -> Result<Changed, Stop> {
 
 pub fn apply(context: &Context<'_>, request: &ChangeRequest) -> Result<Changed, Stop> {
     let ChangeRequest { change, options } = request;
-    change.allowed(context)?;
+    for one in change.each() {
+        one.allowed(context)?;
+    }
     let to = &mut Connection::to(context, change.api(), &options.framework)?;
-    if change.is_converted() {
+    if change.each().iter().all(Change::is_converted) {
         return forward(context, request, to);
     }
     let mut plan = change.plan(to, options.force)?;
@@ -144,7 +152,7 @@ pub fn apply(context: &Context<'_>, request: &ChangeRequest) -> Result<Changed, 
             return Err(Refusal::Rejected(text).into());
         }
         plan.allow_empty();
-        return plan.carry_out(to).map(Changed::Done);
+        return Ok(Changed::Done(Box::new(plan.carry_out(to)?)));
     }
     if !options.earlier.is_empty() {
         preview.ask_after(options.earlier.clone());
@@ -165,41 +173,51 @@ fn forward(
 ) -> Result<Changed, Stop> {
     let ChangeRequest { change, options } = request;
     let order = Order {
-        changes: vec![change.clone()],
+        changes: change.checked_each()?,
         force: options.force,
         start_empty: options.start_empty.clone(),
         basis: Some(options.expect.clone()).filter(|expect| !expect.is_empty()),
-        key: None,
+        key: options.key.clone(),
     };
+    let is_list = matches!(change, Change::All { .. });
     let worded = |plan: &Plan, to: &Connection<'_>| {
         let mut planned = words::preview(&order, plan, to);
+        if is_list && planned.parts.is_empty() {
+            planned = Planned::of_parts(vec![planned]);
+        }
         planned.preview.page = change.page(to.scheduler(), planned.only_adds);
+        for (part, change) in planned.parts.iter_mut().zip(&order.changes) {
+            part.preview.page = change.page(to.scheduler(), part.only_adds);
+        }
         planned
     };
     let unconfirmed = |mismatch, mut planned: Planned| {
-        planned.preview.add_room(context)?;
+        planned.add_capacity(context, &options.earlier, &order.changes)?;
         Err(Refusal::Unconfirmed(mismatch, Box::new(planned.preview)).into())
     };
     if options.dry_run {
         let mut planned = worded(&to.plan(&order)?, to);
-        if !options.earlier.is_empty() {
-            planned.preview.ask_after(options.earlier.clone());
-        }
-        planned.preview.add_room(context)?;
+        planned.add_capacity(context, &options.earlier, &order.changes)?;
         return Ok(Changed::Planned(Box::new(planned)));
     }
     if let Some(typed) = &options.typed {
         match to.plan(&order).map(|plan| worded(&plan, to)) {
-            Ok(planned) if planned.preview.mismatch("", Some(typed)).is_some() => {
-                return unconfirmed(Mismatch::WrongName, planned);
+            Ok(planned) => {
+                if let Some(mismatch) = planned.preview.mismatch("", Some(typed)) {
+                    return unconfirmed(mismatch, planned);
+                }
             }
-            // The first of two clicks may have removed the object. The key then finds its result.
-            Err(Stop::Refused(Refusal::NotFound(..))) if order.basis.is_some() => {}
-            other => drop(other?),
+            // The first of two clicks may have made the change impossible. The key then finds its
+            // result. Any other request fails again, or its basis no longer holds.
+            Err(Stop::Refused(_)) if order.basis.is_some() && order.key.is_some() => {}
+            Err(stop) => return Err(stop),
         }
     }
     let planned = match to.apply(&order)? {
-        Outcome::Applied(done) => return Ok(Changed::Done(*done)),
+        Outcome::Applied(done) if is_list && done.parts.is_empty() => {
+            return Ok(Changed::Done(Box::new(Done::of_parts(vec![*done]))));
+        }
+        Outcome::Applied(done) => return Ok(Changed::Done(done)),
         Outcome::Unconfirmed(plan) => worded(&plan, to),
     };
     let is_current = planned.preview.mismatch(&options.expect, None).is_none();

@@ -1,8 +1,7 @@
-//! Describes changes of `publish` by address. Both definitions must be in the form that the
+//! Finds the changes of `publish` by address. Both definitions must be in the form that the
 //! scheduler writes: a list of objects without their defaults.
 
-use super::differences::different_keys;
-use super::{NAMED, Plan};
+use super::differences::{Setting, different_keys};
 use crate::query::start;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -37,46 +36,49 @@ fn by_address(publish: &Value) -> BTreeMap<String, Value> {
     entries
 }
 
-fn effects(old: &Value, new: &Value) -> Vec<String> {
+/// How the list `new` differs from `old`.
+pub(super) fn changes(old: &Value, new: &Value) -> Vec<Setting> {
     let old = by_address(old);
     let new = by_address(new);
-    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), Into::into);
-    let mut effects = Vec::new();
+    let text = |value: &Value| match value.as_str() {
+        Some(text) => start(text, 200).to_string(),
+        None => start(&value.to_string(), 200).to_string(),
+    };
+    let mut changes = Vec::new();
     for address in old.keys().filter(|address| !new.contains_key(*address)) {
-        effects.push(format!("Stops publishing {address}."));
+        changes.push(Setting::Unpublished(address.clone()));
     }
     for (address, after) in &new {
         let Some(before) = old.get(address) else {
-            effects.push(match after["redirect"].as_str() {
-                Some("none") | None => format!("Publishes {address}."),
-                Some(domain) => format!("Redirects {address} to {domain}."),
+            changes.push(match after["redirect"].as_str() {
+                Some("none") | None => Setting::Published(address.clone()),
+                Some(domain) => Setting::Redirected {
+                    address: address.clone(),
+                    to: domain.to_string(),
+                },
             });
             continue;
         };
         for key in different_keys(before, after) {
-            let from = text(&before[key]);
-            let to = text(&after[key]);
-            effects.push(format!("Changes {key} of {address} from {from} to {to}."));
+            changes.push(Setting::OfAddress {
+                address: address.clone(),
+                key: key.clone(),
+                old: text(&before[key]),
+                new: text(&after[key]),
+            });
         }
     }
-    effects
-}
-
-/// Describes how the `publish` of the definition `new` differs from that of `old`.
-pub(super) fn say_published(plan: &mut Plan, old: &Value, new: &Value) {
-    let effects = effects(&old["publish"], &new["publish"]);
-    for effect in effects.iter().take(NAMED) {
-        plan.say(start(effect, 500));
-    }
-    if effects.len() > NAMED {
-        let more = effects.len() - NAMED;
-        plan.say(format!("And {more} more changes of publish."));
-    }
+    changes
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::change::differences::in_words;
+
+    fn effects(old: &Value, new: &Value) -> Vec<String> {
+        in_words(&changes(old, new))
+    }
 
     #[test]
     fn redirects_and_prefixes_are_compared() {
