@@ -14,6 +14,7 @@ pub mod routing;
 pub mod schedulers;
 pub mod secrets;
 mod service;
+mod steps;
 pub mod volumes;
 
 use crate::contexts::HERE;
