@@ -1,8 +1,8 @@
 //! Adds a capacity check to a preview, and the command that rehearses the change.
 
 use super::{Change, Plan};
-use crate::act::{AppQuestion, RoomQuestion};
-use crate::schedulers::{Connection, absolute};
+use crate::act::{AppQuestion, Preview, RoomQuestion};
+use crate::schedulers::{Connection, Scheduler, absolute};
 use serde_json::Value;
 
 /// Adds to `plan` the question whether the cluster has enough capacity for a change of an app.
@@ -40,7 +40,11 @@ pub(super) fn of_app(
             (vec!["FILE".into()], question)
         }
         Change::PutGroup { definition } => {
-            rehearse(plan, to, vec!["FILE".into()]);
+            rehearse(
+                &mut plan.planned.preview,
+                to.scheduler(),
+                vec!["FILE".into()],
+            );
             return plan.planned.preview.ask_for_room(RoomQuestion::Group {
                 framework_id: to.framework().id.to_string(),
                 definition: definition.clone(),
@@ -49,7 +53,7 @@ pub(super) fn of_app(
         }
         _ => return,
     };
-    rehearse(plan, to, arguments);
+    rehearse(&mut plan.planned.preview, to.scheduler(), arguments);
     plan.planned.preview.ask_for_room(RoomQuestion::App {
         framework_id: to.framework().id.to_string(),
         id,
@@ -58,7 +62,11 @@ pub(super) fn of_app(
 }
 
 pub(super) fn of_job(plan: &mut Plan, to: &Connection<'_>, job: &Value) {
-    rehearse(plan, to, vec!["FILE".into()]);
+    rehearse(
+        &mut plan.planned.preview,
+        to.scheduler(),
+        vec!["FILE".into()],
+    );
     // Check only jobs with short constraints: the scheduler has not validated this job yet, and a
     // long pattern can be slow to compile.
     if job["constraints"].to_string().len() <= 200 {
@@ -69,9 +77,10 @@ pub(super) fn of_job(plan: &mut Plan, to: &Connection<'_>, job: &Value) {
     }
 }
 
-fn rehearse(plan: &mut Plan, to: &Connection<'_>, mut arguments: Vec<String>) {
+/// Sets the command that rehearses the change. `arguments` follow `tepui rehearse`.
+pub(super) fn rehearse(preview: &mut Preview, scheduler: &Scheduler, mut arguments: Vec<String>) {
     arguments.insert(0, "rehearse".into());
-    let selector = &to.scheduler().selector;
+    let selector = &scheduler.selector;
     arguments.extend((!selector.is_empty()).then(|| format!("--framework={selector}")));
-    plan.planned.preview.rehearse = arguments;
+    preview.rehearse = arguments;
 }

@@ -503,10 +503,12 @@ impl Change {
 
     /// Fails if the caller lacks the permission that this change requires.
     pub(crate) fn allowed(&self, context: &Context<'_>) -> Result<(), Refusal> {
-        match context.may(self.verb(), &self.object()) {
-            true => Ok(()),
-            false => Err(Refusal::Denied(self.verb(), self.object())),
+        for one in self.each() {
+            if !context.may(one.verb(), &one.object()) {
+                return Err(Refusal::Denied(one.verb(), one.object()));
+            }
         }
+        Ok(())
     }
 
     /// Refuses a change without a name, and a definition with a key that is invalid or would have

@@ -134,10 +134,20 @@ pub fn preview(context: &Context<'_>) -> Result<Changed, Stop> {
 
 pub fn apply(context: &Context<'_>, request: &ChangeRequest) -> Result<Changed, Stop> {
     let ChangeRequest { change, options } = request;
-    for one in change.each() {
-        one.allowed(context)?;
-    }
+    // A missing permission is reported before a missing scheduler.
+    change.allowed(context)?;
     let to = &mut Connection::to(context, change.api(), &options.framework)?;
+    apply_on(context, request, to)
+}
+
+/// Like [`apply`], for a handler that has already made calls to the scheduler.
+pub(crate) fn apply_on(
+    context: &Context<'_>,
+    request: &ChangeRequest,
+    to: &mut Connection<'_>,
+) -> Result<Changed, Stop> {
+    let ChangeRequest { change, options } = request;
+    change.allowed(context)?;
     if change.each().iter().all(Change::is_converted) {
         return forward(context, request, to);
     }
@@ -178,6 +188,7 @@ fn forward(
         start_empty: options.start_empty.clone(),
         basis: Some(options.expect.clone()).filter(|expect| !expect.is_empty()),
         key: options.key.clone(),
+        has_earlier: options.dry_run && !options.earlier.is_empty(),
     };
     let is_list = matches!(change, Change::All { .. });
     let worded = |plan: &Plan, to: &Connection<'_>| {

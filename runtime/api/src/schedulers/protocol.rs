@@ -46,6 +46,9 @@ pub struct Order {
     pub basis: Option<String>,
     /// An order with the key of an earlier one gets that one's result, and changes nothing.
     pub key: Option<String>,
+    /// For a plan: whether other definitions are deployed first. They may define what it lacks.
+    #[serde(default)]
+    pub has_earlier: bool,
 }
 
 /// What an [`Order`] would do. It has no secret value.
@@ -110,11 +113,13 @@ impl Connection<'_> {
 
     pub fn plan(&mut self, order: &Order) -> Result<Plan, Stop> {
         let [reply] = self.ask([Call::order(PLAN, order)])?;
+        reply.check_group()?;
         Ok(reply.read()?)
     }
 
     pub fn apply(&mut self, order: &Order) -> Result<Outcome, Stop> {
         let [reply] = self.ask([Call::order(APPLY, order)])?;
+        reply.check_group()?;
         Ok(reply.read()?)
     }
 }
