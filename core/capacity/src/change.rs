@@ -12,13 +12,16 @@ use alloc::rc::Rc;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::cell::RefCell;
+use tepui_core::access::Rights;
 use tepui_core::ids::FrameworkId;
 use tepui_core::resources::Resources;
 use tepui_export::Framework;
 use tepui_jobs::Job;
 use tepui_services::placement::step::{Counts, Hold, Limits, Step, Tally, next_step};
 use tepui_services::placement::{AppPlacement, UpgradeLimits};
-use tepui_services::{ActionKind, AppDifference, Change, Changed, Definition, PathId, Services};
+use tepui_services::{
+    ActionKind, AppDifference, Change, Changed, Definition, Intent, PathId, Services,
+};
 use tepui_workload::Census;
 
 /// The prediction for a change.
@@ -209,17 +212,22 @@ impl<'a> Capacity<'a> {
     }
 
     pub(crate) fn plan(
-        &mut self,
+        &self,
         id: &FrameworkId,
         change: &Change,
         force: bool,
     ) -> Result<Changed, Error> {
         let services = self
             .schedulers
-            .get_mut(id)
+            .get(id)
             .ok_or_else(|| Error::NoScheduler(id.clone()))?;
-        let planned = services.plan(change, force, self.agents.now());
-        planned.map_err(Error::Refused)
+        let intent = Intent::of(change.clone(), force);
+        let plan = services.plan(&intent, &Rights::all(), self.agents.now());
+        let plan = plan.map_err(Error::Refused)?;
+        match plan.blocked_by {
+            Some(error) => Err(Error::Refused(error)),
+            None => Ok(plan.changed.expect("the intent has a change")),
+        }
     }
 
     /// Returns a progress record for each app that a planned change affects, in the order of the

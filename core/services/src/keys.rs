@@ -68,6 +68,8 @@ pub const PROCEDURE: &str = "step:operation:";
 pub const RELEASED_DOMAIN: &str = "step:domain:";
 /// The key of the entry that lists the volumes to restore after the loss of all hosts.
 pub const RECOVERY: &str = "recovery";
+/// The key prefix for the result of a request with a key.
+pub const REQUEST: &str = "request:";
 /// The key prefix for the record of one instance's persistent volumes.
 pub const RESERVATION: &str = "reservation:";
 /// The key prefix of revisions. Each revision stores what one change replaced.

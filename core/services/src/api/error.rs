@@ -1,11 +1,13 @@
 //! Why requests are rejected.
 
-use super::DeploymentId;
+use super::{Denial, DeploymentId, Plan};
 use crate::definition::{PathId, Version};
+use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use tepui_core::ids::TaskId;
+use tepui_workload::KeyError;
 use thiserror::Error;
 
 /// One validation error.
@@ -55,7 +57,7 @@ impl Problem {
 }
 
 /// Why a request was rejected. `Display` gives the `message` that Marathon's clients expect.
-#[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Error, Serialize, Deserialize)]
 pub enum Error {
     /// The request is invalid (HTTP 422).
     #[error("Object is not valid")]
@@ -106,6 +108,21 @@ pub enum Error {
     /// A request about a procedure is refused. The reason decides the HTTP status.
     #[error("{1}")]
     Refused(super::RefusalReason, String),
+    /// The caller lacks a permission (HTTP 403).
+    #[error("The caller may not {0}.")]
+    Denied(Denial),
+    /// The request's basis no longer holds (HTTP 409). This is the current plan.
+    #[error("Nothing was changed, because the preview is out of date. Confirm the new one.")]
+    Stale(Box<Plan>),
+    /// The app was changed or removed after this version, which the author has seen (HTTP 409).
+    #[error(
+        "Nothing was changed, because {0} was changed or removed after the version {1} that you \
+         have edited. Load it again, and repeat your change."
+    )]
+    Outdated(PathId, Version),
+    /// The request's key cannot be used (HTTP 422).
+    #[error("{0}")]
+    Key(KeyError),
 }
 
 impl Error {

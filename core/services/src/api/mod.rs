@@ -3,12 +3,14 @@
 
 mod adaptive;
 mod backup;
+mod denial;
 mod deployment;
 mod error;
 mod hint;
 mod named;
 mod output;
 mod place;
+mod plan;
 mod pod;
 mod probe;
 mod procedure;
@@ -26,6 +28,7 @@ pub use backup::{
     BackupListing, BackupOrigin, BackupRequest, BackupStatus, BackupView, CopyFailure,
     StoredBackup, Verification,
 };
+pub use denial::Denial;
 pub use deployment::{Action, ActionKind, AppDifference, Deployment, DeploymentId, DeploymentView};
 pub use error::{Error, Problem};
 pub use hint::{Hint, OtherApp};
@@ -38,6 +41,7 @@ pub use place::{
     PendingRestore, PlaceJob, PlaceRequest, PlaceView, RecoveryRequest, RecoveryView, Repository,
     SavedState, StateFailure, StoredSnapshot,
 };
+pub use plan::{Command, Effect, Force, Intent, Plan, Receipt, RollingLimits};
 pub use pod::ContainerStatus;
 pub use probe::{
     CheckId, Probe, ProbeId, ProbeOutcome, ProbeProtocol, ProbeResult, ReadinessResult, Response,

@@ -1,7 +1,7 @@
 //! The requests that the scheduler accepts, and its replies.
 
 use super::{Control, Deployment, DeploymentId, Error, ProbeResult, Problem, Task, Traffic};
-use super::{DataChanges, Hint, VolumeDifference};
+use super::{DataChanges, Hint, Intent, Plan, Receipt, VolumeDifference};
 use crate::definition::{App, Definition, GroupVolume, PathId, Ratio, Version};
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use tepui_core::access::Rights;
 use tepui_core::ids::{AgentId, TaskId};
-use tepui_workload::{SecretVersions, TaskSpec};
+use tepui_workload::{Basis, RequestKey, SecretVersions, TaskSpec};
 
 /// A request to the scheduler. A rejected request changes nothing.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -135,6 +135,26 @@ pub enum Request {
     },
     /// A request about the restore of all volumes after the loss of all hosts.
     Recovery(super::RecoveryRequest),
+    /// Asks for [`crate::Services::plan`]. The answer is [`Reply::Planned`].
+    Plan {
+        /// What the caller wants.
+        intent: Intent,
+        /// The caller's permissions.
+        rights: Arc<Rights>,
+    },
+    /// Plans an intent, and applies it in the same step. The answer is [`Reply::Applied`] or
+    /// [`Reply::Repeated`].
+    Apply {
+        /// What the caller wants.
+        intent: Intent,
+        /// The caller's permissions. Immediately before this step, the driver must check them for
+        /// the new tasks in [`crate::Services::affected`].
+        rights: Arc<Rights>,
+        /// The basis of the plan that the caller has confirmed, for [`Error::Stale`].
+        basis: Option<Basis>,
+        /// A request with the key of an accepted one gets its result, and changes nothing.
+        key: Option<RequestKey>,
+    },
 }
 
 /// A change to the desired state. It is applied atomically.
@@ -202,6 +222,7 @@ pub enum AppChange {
     /// problems, together with those of its other apps.
     Invalid(Vec<Problem>),
     /// Scales the app to this number of instances, and leaves the rest of its definition unchanged.
+    /// If that is all that an intent does, it also replaces the number that autoscaling has chosen.
     Scale(u32),
     /// Reverts the app to the definition that it had in this earlier version.
     Revert(Version),
@@ -278,6 +299,12 @@ pub enum Reply {
     BackupJobs(Vec<super::BackupJob>),
     /// What a procedure would do.
     Plan(Arc<super::VolumePlan>),
+    /// What an intent would do.
+    Planned(Box<Plan>),
+    /// What an intent has done.
+    Applied(Box<Plan>),
+    /// An earlier request with the same key has applied the intent.
+    Repeated(Receipt),
 }
 
 /// The result of a [`Change`].

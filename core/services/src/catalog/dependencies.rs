@@ -7,6 +7,7 @@
 use super::{Catalog, Draft, Proposal};
 use crate::api::{Error, Problem};
 use crate::definition::{App, Awaited, PathId};
+use alloc::collections::btree_map::Entry;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::vec;
@@ -34,14 +35,7 @@ struct Visit<'a> {
 /// dependencies. A deployment handles the apps in the order of their ranks. Fails if there is a
 /// cycle.
 pub(super) fn ranks(catalog: &Catalog, proposal: &Proposal) -> Result<Vec<u32>, Error> {
-    let apps = proposal.apps.iter();
-    let changed = apps.map(|app| (app.id.clone(), app.after.as_ref().map(|after| &*after.app)));
-    let mut graph = Graph {
-        catalog,
-        proposal,
-        changed: changed.collect(),
-        ranks: BTreeMap::new(),
-    };
+    let mut graph = Graph::new(catalog, proposal);
     // Rank the changed groups only to detect cycles in their dependencies.
     for (group, _) in &proposal.groups_before {
         graph.rank(group)?;
@@ -53,7 +47,46 @@ pub(super) fn ranks(catalog: &Catalog, proposal: &Proposal) -> Result<Vec<u32>, 
         .collect()
 }
 
+/// Returns the stage of each app in the proposal. That is its `requested` one, unless an app of an
+/// earlier stage depends on it. The stage of a removed app has no meaning.
+pub(super) fn stages(
+    catalog: &Catalog,
+    proposal: &Proposal,
+    requested: &BTreeMap<PathId, usize>,
+) -> Vec<u32> {
+    let graph = Graph::new(catalog, proposal);
+    let mut starts = Vec::new();
+    for app in &proposal.apps {
+        starts.extend(requested.get(&app.id).map(|stage| (*stage as u32, &app.id)));
+    }
+    starts.sort_unstable();
+    // Earlier stages go first, so the first visit of a path has its lowest stage.
+    let mut stages: BTreeMap<&PathId, u32> = BTreeMap::new();
+    for (stage, start) in starts {
+        let mut unvisited = vec![start];
+        while let Some(path) = unvisited.pop() {
+            if let Entry::Vacant(entry) = stages.entry(path) {
+                entry.insert(stage);
+                unvisited.extend(graph.edges(path));
+            }
+        }
+    }
+    let stage = |id: &PathId| stages.get(id).copied().unwrap_or(0);
+    proposal.apps.iter().map(|app| stage(&app.id)).collect()
+}
+
 impl<'a> Graph<'a> {
+    fn new(catalog: &'a Catalog, proposal: &'a Proposal) -> Graph<'a> {
+        let apps = proposal.apps.iter();
+        let changed = apps.map(|app| (app.id.clone(), app.after.as_ref().map(|after| &*after.app)));
+        Graph {
+            catalog,
+            proposal,
+            changed: changed.collect(),
+            ranks: BTreeMap::new(),
+        }
+    }
+
     fn app(&self, id: &PathId) -> Option<&'a App> {
         let stored = || self.catalog.app(id).map(|definition| &*definition.app);
         self.changed.get(id).copied().unwrap_or_else(stored)

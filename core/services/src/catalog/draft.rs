@@ -46,6 +46,10 @@ pub struct Draft<'a> {
     pub(super) is_revert: bool,
     pub(super) granted: Granted<'a>,
     pub(super) unused: Unused<'a>,
+    /// The index of the intent's change that is being added.
+    pub(super) change_index: usize,
+    /// See [`super::Proposal::origin`].
+    pub(super) origins: BTreeMap<PathId, usize>,
     pattern_bytes: usize,
     /// For each app that reverts to an earlier version, the service ports that were assigned to
     /// that version. See [`Wanted::reclaimed`].
@@ -70,6 +74,9 @@ pub(super) struct Wanted {
 pub struct Renewal {
     /// The [`Definition::run_order`] of a step that must run.
     pub run_order: Option<Version>,
+    /// For an app that no change defines: by how many stages it follows the last change. This keeps
+    /// the order of the deployment from which the app is taken over.
+    pub delay: u32,
 }
 
 impl<'a> Draft<'a> {
@@ -96,9 +103,16 @@ impl<'a> Draft<'a> {
             is_revert: false,
             granted,
             unused,
+            change_index: 0,
+            origins: BTreeMap::new(),
             pattern_bytes: 0,
             reclaimed: BTreeMap::new(),
         }
+    }
+
+    /// Call this before each change of an intent, with its index.
+    pub fn begin_change(&mut self, index: usize) {
+        self.change_index = index;
     }
 
     /// Returns the app of an `earlier` version, for reverting to it. Service ports that it cannot
@@ -202,6 +216,7 @@ impl<'a> Draft<'a> {
             self.report(problem, place);
         }
         let id = app.id.clone();
+        self.origins.insert(id.clone(), self.change_index);
         let wanted = Wanted {
             app,
             restarted_at,
@@ -291,10 +306,10 @@ impl<'a> Draft<'a> {
     }
 
     /// Adds a new version of an app that replaces all its tasks. Does nothing for a suspended app.
-    pub fn restart(&mut self, id: &PathId) -> Result<(), Error> {
+    pub fn restart(&mut self, id: &PathId, place: &str) -> Result<(), Error> {
         let app = &self.existing(id)?.app;
         if app.instances > 0 {
-            self.put(App::clone(app), Some(self.version), NO_PATH_PREFIX);
+            self.put(App::clone(app), Some(self.version), place);
         }
         Ok(())
     }
@@ -329,7 +344,7 @@ impl<'a> Draft<'a> {
     /// Multiplies the instances of all apps in a group by `factor`, rounded up and within each
     /// app's limits. This implements the API's `scaleBy`. The changes are only added to the draft,
     /// and take effect when it is committed.
-    pub fn scale_group(&mut self, id: &PathId, factor: Ratio) -> Result<(), Error> {
+    pub fn scale_group(&mut self, id: &PathId, factor: Ratio, place: &str) -> Result<(), Error> {
         self.existing_group(id)?;
         for definition in self.catalog.apps(id) {
             let instances = factor.ceil(u64::from(definition.app.instances));
@@ -342,7 +357,7 @@ impl<'a> Draft<'a> {
             {
                 instances = rules.bounded(instances);
             }
-            self.put(scaled(&definition.app, instances), None, NO_PATH_PREFIX);
+            self.put(scaled(&definition.app, instances), None, place);
         }
         Ok(())
     }
@@ -378,7 +393,12 @@ impl<'a> Draft<'a> {
     /// Adds the creation or update of a group to the draft, with all its members. With
     /// `Mode::Create`, fails if a group or an app has that id. With `Mode::Update`, fails if the
     /// group does not exist.
-    pub fn change_group(&mut self, group: &GroupUpdate, mode: Mode) -> Result<(), Error> {
+    pub fn change_group(
+        &mut self,
+        group: &GroupUpdate,
+        mode: Mode,
+        place: &str,
+    ) -> Result<(), Error> {
         let id = &group.id;
         // The root group always exists, but may be "created" while it is the catalog's only entry.
         let has_only_root = self.catalog.apps.len() + self.catalog.groups.len() == 1;
@@ -393,8 +413,7 @@ impl<'a> Draft<'a> {
             Mode::Update => self.existing_group(id)?,
             _ => {}
         }
-        // The group is the whole request, so the JSON paths of its problems have no prefix.
-        self.put_group(group, NO_PATH_PREFIX);
+        self.put_group(group, place);
         Ok(())
     }
 

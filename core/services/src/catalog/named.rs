@@ -328,7 +328,8 @@ fn check_writers(name: &str, layout: &Layout<'_>, proposal: &Proposal) -> Result
 /// Refuses a deployment in which a new writer would wait forever, because the previous writer is
 /// only replaced in a later step.
 fn check_handover(name: &str, proposal: &Proposal) -> Result<(), Error> {
-    let ranked = || proposal.apps.iter().zip(&proposal.ranks);
+    let order = || proposal.stages.iter().zip(&proposal.ranks);
+    let ranked = || proposal.apps.iter().zip(order());
     let mut previous = Vec::new();
     // The run of a step ends by itself.
     let is_service = |definition: &Arc<Definition>| !definition.app.is_step();
@@ -343,8 +344,9 @@ fn check_handover(name: &str, proposal: &Proposal) -> Result<(), Error> {
         for (app, rank, access) in &previous {
             if *rank > next_rank && access.conflicts_with(wanted) {
                 return refuse(format!(
-                    "{} cannot start until {} has stopped writing to the volume {name}, but its \
-                     dependencies deploy that app later. Change {} first, or scale it to 0.",
+                    "{} cannot start until {} has stopped writing to the volume {name}, but the \
+                     order of the definitions or its dependencies deploy that app later. Change {} \
+                     first, or scale it to 0.",
                     next.id, app.id, app.id
                 ));
             }

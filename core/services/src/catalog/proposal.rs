@@ -3,7 +3,7 @@
 
 use super::draft::Wanted;
 use super::{Catalog, Draft, dependencies, named, ports};
-use crate::api::{AppDifference, Error, Problem};
+use crate::api::{AppDifference, Change, Error, Problem};
 use crate::definition::{Definition, GroupInfo, PathId, Version};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -33,6 +33,10 @@ pub struct Proposal {
     /// The dependency rank of each entry in `apps`. An app's rank is higher than the ranks of all
     /// apps that it depends on.
     pub ranks: Vec<u32>,
+    /// The stage of each entry in `apps`. A deployment finishes each stage before the next one.
+    pub stages: Vec<u32>,
+    /// For each app that a change defines, the index of that change.
+    origins: BTreeMap<PathId, usize>,
     /// Whether each app waits only for its own dependencies, instead of all apps of lower ranks.
     pub follows_edges: bool,
     /// The earlier dependencies of the groups that differ; `None` for new groups.
@@ -50,6 +54,27 @@ impl Proposal {
     /// Whether the request matches what is already stored.
     pub fn is_empty(&self) -> bool {
         self.groups.is_empty()
+    }
+
+    fn has_several_stages(&self) -> bool {
+        let apps = self.apps.iter().zip(&self.stages);
+        let mut stages = apps.filter_map(|(app, stage)| app.after.as_ref().and(Some(stage)));
+        let first = stages.next();
+        stages.any(|stage| Some(stage) != first)
+    }
+
+    pub fn removes_group(&self, id: &PathId) -> bool {
+        matches!(self.groups.get(id), Some(None))
+    }
+
+    /// The one of `changes` that defines the app, with its index. A single change is the origin of
+    /// all apps.
+    pub fn origin<'a>(&self, changes: &'a [Change], app: &PathId) -> Option<(usize, &'a Change)> {
+        let index = match changes {
+            [_] => 0,
+            _ => *self.origins.get(app)?,
+        };
+        Some((index, &changes[index]))
     }
 
     /// The apps and the named volumes that differ.
@@ -74,12 +99,15 @@ impl Draft<'_> {
         }
         let catalog = self.catalog;
         let version = self.version;
+        let requested_stages = self.requested_stages();
         let mut proposal = Proposal {
             version,
             hints: self.take_hints(),
             apps: differences(catalog, core::mem::take(&mut self.apps), version)?,
             volumes: differences(catalog, core::mem::take(&mut self.volumes), version)?,
             ranks: Vec::new(),
+            stages: Vec::new(),
+            origins: core::mem::take(&mut self.origins),
             follows_edges: false,
             groups_before: Vec::new(),
             enforced_before: Vec::new(),
@@ -124,8 +152,26 @@ impl Draft<'_> {
         proposal.ranks = dependencies::ranks(catalog, &proposal)?;
         let mut afters = proposal.apps.iter().filter_map(|app| app.after.as_ref());
         proposal.follows_edges = afters.any(|after| after.app.follows_edges());
+        proposal.stages = dependencies::stages(catalog, &proposal, &requested_stages);
+        // Only a deployment that follows edges withholds the new versions of later apps if it fails
+        // or is taken over.
+        proposal.follows_edges |= proposal.has_several_stages();
         named::check_mounts(catalog, &proposal)?;
         Ok(proposal)
+    }
+
+    /// The stage of each app that the draft creates or updates, regardless of its dependencies.
+    fn requested_stages(&self) -> BTreeMap<PathId, usize> {
+        let mut stages = BTreeMap::new();
+        for (id, wanted) in &self.apps {
+            let Some(wanted) = wanted else { continue };
+            let stage = match self.origins.get(id) {
+                Some(index) => *index,
+                None => self.change_index + wanted.renewal.map_or(0, |one| one.delay as usize),
+            };
+            stages.insert(id.clone(), stage);
+        }
+        stages
     }
 
     pub(super) fn has_group(&self, id: &PathId) -> bool {

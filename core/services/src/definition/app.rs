@@ -340,6 +340,16 @@ impl App {
         self.accepted_roles.dedup();
     }
 
+    /// Whether `other` is this app, apart from its number of instances.
+    #[must_use]
+    pub fn differs_only_in_instances(&self, other: &App) -> bool {
+        let scaled = App {
+            instances: other.instances,
+            ..self.clone()
+        };
+        scaled == *other
+    }
+
     /// Whether both definitions launch equivalent tasks, so that changing from one to the other
     /// needs no restart.
     #[must_use]

@@ -67,17 +67,17 @@ impl Deployments {
         }
     }
 
-    /// Returns the rollout state with which the deployment of `change` starts. It inherits the
+    /// Returns the rollout state with which the deployment of `changes` starts. It inherits the
     /// pauses and promotions of the rolling updates that it takes over, so call this before those
     /// are cancelled.
     pub(super) fn initial_rollout_state(
         &self,
-        change: &Change,
+        changes: &[Change],
         plan: &Deployment,
         apps: Apps<'_>,
     ) -> RolloutState {
         let mut rollout_state = RolloutState::default();
-        if matches!(change, Change::Rollback(_) | Change::AutoRevert(_)) {
+        if matches!(changes, [Change::Rollback(_) | Change::AutoRevert(_)]) {
             rollout_state.is_rollback = true;
             return rollout_state;
         }
@@ -99,7 +99,7 @@ impl Deployments {
                 if running.rollout_state.promoted.contains(&app.id) {
                     rollout_state.promoted.insert(app.id.clone());
                 }
-            } else if !matches!(change, Change::Restart(_)) {
+            } else if after.restarted_at != plan.version {
                 // The pause outlives a cancelled deployment. A restart is exempt, because that is
                 // how a user requests the rolling update again.
                 rollout_state.is_paused |=
@@ -122,7 +122,8 @@ impl Deployments {
         if after.app.rollout.canaries == 0 {
             return None;
         }
-        let rollout_state = self.initial_rollout_state(change, deployment, apps);
+        let rollout_state =
+            self.initial_rollout_state(core::slice::from_ref(change), deployment, apps);
         // A rolling update that waits for approval now stays unapproved when it is superseded, so
         // its fallback version still applies.
         let awaiting = apps

@@ -1,13 +1,13 @@
 //! Deployments in which each app waits only for its own dependencies.
 //!
-//! The plan of such a deployment has all scaling and restarting in its last step. An app of that
-//! step is *pending* until its dependencies have reached their awaited states, and keeps its
-//! previous version meanwhile. That is not stored: an app is pending if its new version is not
-//! active.
+//! The plan of such a deployment has one step of scaling and restarting for each *stage*, which is
+//! one change of its intent. An app of the current step is *pending* until its dependencies have
+//! reached their awaited states, and keeps its previous version meanwhile. That is not stored: an
+//! app is pending if its new version is not active.
 
 use super::running::Running;
 use super::{Apps, Deployments, Order, Turn};
-use crate::api::{ActionKind, AppDifference};
+use crate::api::{Action, ActionKind, AppDifference};
 use crate::catalog::Catalog;
 use crate::definition::{Awaited, Definition, PathId, Publication, Version};
 use crate::service::Service;
@@ -78,9 +78,14 @@ fn is_reached(app: &AppDifference, services: &BTreeMap<PathId, Service>) -> bool
     active.is_some_and(|active| active.version == after.version)
 }
 
+fn is_stage(step: &[Action]) -> bool {
+    matches!(step[0].kind, ActionKind::Scale | ActionKind::Restart)
+}
+
 impl Running {
-    fn is_in_last_step(&self) -> bool {
-        self.step() + 1 == self.plan.steps.len()
+    /// Whether the current step scales or restarts apps, and does not remove or create them.
+    pub(super) fn is_scaling(&self) -> bool {
+        is_stage(self.actions())
     }
 
     /// Makes the apps of the current step pending that have dependencies in it, and are not
@@ -91,16 +96,12 @@ impl Running {
         services: &BTreeMap<PathId, Service>,
         holds_all: bool,
     ) {
-        if !self.follows_edges || !self.is_in_last_step() {
+        if !self.follows_edges || !self.is_scaling() {
             return;
         }
         let mut edges = Edges::default();
-        for app in self
-            .plan
-            .apps
-            .iter()
-            .filter(|app| !is_reached(app, services))
-        {
+        let open = self.open.iter().filter_map(|id| self.difference(id));
+        for app in open.filter(|app| !is_reached(app, services)) {
             let awaited = catalog.dependencies_among(&app.id, &self.open);
             for id in awaited.keys() {
                 edges
@@ -119,10 +120,12 @@ impl Running {
 
     /// The new definitions whose actions are not finished.
     fn unfinished(&self) -> impl Iterator<Item = &Arc<Definition>> {
+        let later = self.plan.steps[self.step() + 1..].iter().flatten();
+        let later: BTreeSet<&PathId> = later.map(|action| &action.app).collect();
         let afters = self.plan.apps.iter().filter_map(|app| app.after.as_ref());
-        afters.filter(|after| {
+        afters.filter(move |after| {
             let id = &after.app.id;
-            !self.is_in_last_step() || self.open.contains(id) || self.edges.is_pending(id)
+            later.contains(id) || self.open.contains(id) || self.edges.is_pending(id)
         })
     }
 
@@ -236,6 +239,18 @@ impl Deployments {
     pub fn unfinished_beside(&self, app: &PathId) -> impl Iterator<Item = &Arc<Definition>> {
         let running = self.locking(app).filter(|running| running.follows_edges);
         running.into_iter().flat_map(Running::unfinished)
+    }
+
+    /// For each app of [`Self::unfinished_beside`], the number of unfinished stages before its own.
+    pub fn stages_ahead(&self, app: &PathId) -> BTreeMap<&PathId, u32> {
+        let mut ahead = BTreeMap::new();
+        if let Some(running) = self.locking(app) {
+            let steps = running.plan.steps[running.step()..].iter();
+            for (count, stage) in (0..).zip(steps.filter(|step| is_stage(step))) {
+                ahead.extend(stage.iter().map(|action| (&action.app, count)));
+            }
+        }
+        ahead
     }
 
     /// Starts a pending app that has nothing to wait for, and the apps that waited for `app` to

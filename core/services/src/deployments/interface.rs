@@ -23,7 +23,7 @@ pub enum Input<'a> {
     /// A change was committed to the catalog. The plan and the rollout state are from
     /// [`Deployments::prepare`]. No other deployment may lock any of its apps.
     Start {
-        change: &'a Change,
+        changes: &'a [Change],
         proposal: &'a Proposal,
         plan: &'a Arc<Deployment>,
         rollout_state: RolloutState,
@@ -121,7 +121,7 @@ impl Deployments {
         match input {
             Input::Supersede { id, successor } => self.cancel(id, Some(successor), turn),
             Input::Start {
-                change,
+                changes,
                 proposal,
                 plan,
                 rollout_state,
@@ -129,7 +129,9 @@ impl Deployments {
                 self.deploy(plan, proposal, turn);
                 self.set_rollout_state(&plan.id, rollout_state, turn.step);
                 self.record_added_canaries(&plan.id, turn);
-                super::failure::dismiss(change, turn);
+                for change in changes {
+                    super::failure::dismiss(change, turn);
+                }
             }
             Input::Converging(app) => {
                 self.follow_edges(app, turn);
@@ -145,16 +147,7 @@ impl Deployments {
     pub fn request(&mut self, request: Request, turn: &mut Turn<'_>) -> Result<(), Error> {
         match request {
             Request::Cancel(id) => {
-                let Some(running) = self.get(&id) else {
-                    return Err(Error::NoDeployment(id));
-                };
-                if let Some(step) = running.skipped_step(turn.apps()) {
-                    let message = alloc::format!(
-                        "Apps would get their new versions although the step {step} has not \
-                         completed. Roll the deployment back instead."
-                    );
-                    return Err(Error::invalid("/", message));
-                }
+                self.check_cancel(&id, turn.apps())?;
                 self.cancel(&id, None, turn);
                 Ok(())
             }

@@ -12,21 +12,21 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 impl Deployments {
-    /// Returns the deployments that `change` would cancel, because they lock one of its apps or it
-    /// rolls them back.
-    pub fn conflicts(&self, change: &Change, proposal: &Proposal) -> BTreeSet<DeploymentId> {
+    /// Returns the deployments that `changes` would cancel, because they lock a changed app or are
+    /// rolled back.
+    pub fn conflicts(&self, changes: &[Change], proposal: &Proposal) -> BTreeSet<DeploymentId> {
         let locking = proposal
             .apps
             .iter()
             .filter_map(|app| self.plan_locking(&app.id));
-        let all = locking.chain(self.undone_by(change));
+        let all = locking.chain(self.undone_by(changes));
         all.map(|plan| plan.id.clone()).collect()
     }
 
-    /// The deployment that `change` rolls back.
-    pub fn undone_by(&self, change: &Change) -> Option<&Arc<Deployment>> {
-        match change {
-            Change::Rollback(id) | Change::AutoRevert(id) => Some(&self.get(id)?.plan),
+    /// The deployment that `changes` roll back. A rollback is always the only change.
+    pub fn undone_by(&self, changes: &[Change]) -> Option<&Arc<Deployment>> {
+        match changes {
+            [Change::Rollback(id) | Change::AutoRevert(id)] => Some(&self.get(id)?.plan),
             _ => None,
         }
     }
@@ -35,13 +35,13 @@ impl Deployments {
     /// would start too many deployments.
     pub fn admit(
         &self,
-        change: &Change,
+        changes: &[Change],
         proposal: &Proposal,
         force: bool,
         apps: Apps<'_>,
     ) -> Result<(), Error> {
-        let conflicts = self.conflicts(change, proposal);
-        if !conflicts.is_empty() && !force && self.undone_by(change).is_none() {
+        let conflicts = self.conflicts(changes, proposal);
+        if !conflicts.is_empty() && !force && self.undone_by(changes).is_none() {
             return Err(Error::Locked(conflicts.into_iter().collect()));
         }
         let limit = apps.config.deployments_max;
@@ -52,19 +52,24 @@ impl Deployments {
         Ok(())
     }
 
-    /// Plans the deployment `id` of a change. Returns the reply to the change, without hints and
-    /// data changes, and the rollout state for [`super::Input::Start`]. Call this before any
+    /// Plans the deployment of `changes`. Returns the reply, without hints, data changes and the
+    /// deployment's id, and the rollout state for [`super::Input::Start`]. Call this before any
     /// conflict is cancelled.
     pub fn prepare(
         &self,
-        id: DeploymentId,
-        change: &Change,
+        changes: &[Change],
         proposal: &Proposal,
         apps: Apps<'_>,
     ) -> (Changed, RolloutState) {
-        let mut plan = plan(id, proposal, |app| self.must_replace_tasks(app, apps));
-        let rollout_state = self.initial_rollout_state(change, &plan, apps);
-        let (resulting, created) = resulting_apps(change, &plan, apps.catalog);
+        let mut plan = plan(proposal, |app| self.must_replace_tasks(app, apps));
+        let rollout_state = self.initial_rollout_state(changes, &plan, apps);
+        let mut resulting = Vec::new();
+        let mut created = false;
+        for change in changes {
+            let (definitions, creates) = resulting_apps(change, &plan, apps.catalog);
+            resulting.extend(definitions);
+            created |= creates;
+        }
         let is_unchanged = proposal.is_empty();
         if is_unchanged {
             // Return an existing version, because clients wait until their app has the version in
@@ -107,7 +112,7 @@ fn resulting_apps(
                 // The change leaves this app as it is.
                 Err(_) => catalog.app(id).cloned(),
             };
-            let created = plan.apps.iter().any(|app| app.before.is_none());
+            let created = apps.iter().any(|(id, _)| catalog.app(id).is_none());
             (
                 apps.iter().filter_map(|(id, _)| stored(id)).collect(),
                 created,
@@ -119,15 +124,12 @@ fn resulting_apps(
 }
 
 /// Plans the steps of a deployment. Removed apps are stopped first, which frees their resources.
-/// Then new apps are created, and then all apps are scaled or restarted in dependency order.
+/// Then new apps are created, and then all apps are scaled or restarted: one stage after another,
+/// and within a stage in dependency order.
 ///
 /// `is_restarting` returns whether a deployment that this one cancels was going to replace an app's
 /// tasks. The new deployment takes that work over, or the tasks would stay outdated.
-fn plan(
-    id: DeploymentId,
-    proposal: &Proposal,
-    is_restarting: impl Fn(&PathId) -> bool,
-) -> Deployment {
+fn plan(proposal: &Proposal, is_restarting: impl Fn(&PathId) -> bool) -> Deployment {
     assert_eq!(
         proposal.apps.len(),
         proposal.ranks.len(),
@@ -135,8 +137,8 @@ fn plan(
     );
     let mut stops = Vec::new();
     let mut starts = Vec::new();
-    let mut ranks: BTreeMap<u32, Vec<Action>> = BTreeMap::new();
-    for (difference, rank) in proposal.apps.iter().zip(&proposal.ranks) {
+    let mut ranks: BTreeMap<(u32, u32), Vec<Action>> = BTreeMap::new();
+    for (index, difference) in proposal.apps.iter().enumerate() {
         let AppDifference { id, before, after } = difference;
         let action = |kind| Action {
             kind,
@@ -157,12 +159,17 @@ fn plan(
         } else {
             ActionKind::Scale
         };
-        let rank = if proposal.follows_edges { 0 } else { *rank };
-        ranks.entry(rank).or_default().push(action(kind));
+        let rank = if proposal.follows_edges {
+            0
+        } else {
+            proposal.ranks[index]
+        };
+        let stage = proposal.stages[index];
+        ranks.entry((stage, rank)).or_default().push(action(kind));
     }
     let steps = [stops, starts].into_iter().chain(ranks.into_values());
     Deployment {
-        id,
+        id: DeploymentId::new(""),
         version: proposal.version,
         steps: steps.filter(|step| !step.is_empty()).collect(),
         apps: proposal.apps.clone(),

@@ -63,43 +63,60 @@ impl Deployments {
         Some(plan)
     }
 
-    /// Pauses, resumes or promotes a deployment at a user's request. A promotion applies to the
-    /// apps of the current step that have canaries. The promotion fails if no app has canaries,
-    /// or if a canary is not ready and `force` is not set.
+    /// The apps that a promotion of the deployment `id` applies to: those of the current step that
+    /// have canaries. Fails if there are none, or if a canary is not ready and `force` is not set.
+    pub fn promotable(
+        &self,
+        id: &DeploymentId,
+        force: bool,
+        now: Now,
+        apps: Apps<'_>,
+    ) -> Result<Vec<PathId>, Error> {
+        let mut promotable = Vec::new();
+        for app in self.find(id)?.open() {
+            let Some(service) = apps.services.get(app) else {
+                continue;
+            };
+            // An app gets its rollout plan only when it converges, which a new leader or a large
+            // step may have postponed.
+            let canaries = if service.needs_rollout_plan() {
+                let plan = self.rollout_plan(app, now, apps);
+                plan.map_or(0, |plan| service.canaries_in(&plan))
+            } else {
+                service.canaries()
+            };
+            if canaries == 0 {
+                continue;
+            }
+            if !force && service.new_ready_count() < canaries {
+                let message = format!(
+                    "Not all canaries of {app} are ready. Wait for them, or promote with force."
+                );
+                return Err(Error::invalid("/", message));
+            }
+            promotable.push(app.clone());
+        }
+        if promotable.is_empty() {
+            return Err(Error::invalid("/", "No canaries wait for a promotion."));
+        }
+        Ok(promotable)
+    }
+
+    /// Pauses, resumes or promotes a deployment at a user's request.
     pub(super) fn control(
         &mut self,
         id: &DeploymentId,
         control: Control,
         turn: &mut Turn<'_>,
     ) -> Result<(), Error> {
-        let running = self
-            .get(id)
-            .ok_or_else(|| Error::NoDeployment(id.clone()))?;
+        let running = self.find(id)?;
         let mut rollout_state = running.rollout_state.clone();
         let mut apps: Vec<PathId> = running.open().cloned().collect();
         match control {
             Control::Pause => rollout_state.is_paused = true,
             Control::Resume => rollout_state.is_paused = false,
             Control::Promote { force } => {
-                for app in &apps {
-                    self.load_rollout_plan(app, turn);
-                }
-                let services = turn.apps().services;
-                apps.retain(|app| {
-                    services
-                        .get(app)
-                        .is_some_and(|service| service.canaries() > 0)
-                });
-                let is_unproven = |app: &&PathId| !services[*app].canaries_are_ready();
-                if !force && let Some(app) = apps.iter().find(is_unproven) {
-                    let message = format!(
-                        "Not all canaries of {app} are ready. Wait for them, or promote with force."
-                    );
-                    return Err(Error::invalid("/", message));
-                }
-                if apps.is_empty() {
-                    return Err(Error::invalid("/", "No canaries wait for a promotion."));
-                }
+                apps = self.promotable(id, force, turn.now, turn.apps())?;
                 rollout_state.promoted.extend(apps.iter().cloned());
             }
         }

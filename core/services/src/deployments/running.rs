@@ -2,7 +2,7 @@
 
 use super::{Deployments, Order, Turn};
 use crate::Writes;
-use crate::api::{Action, ActionKind, AppDifference, Deployment, DeploymentId};
+use crate::api::{Action, ActionKind, AppDifference, Deployment, DeploymentId, Error};
 use crate::catalog::Archive;
 use crate::definition::{PathId, Version};
 use crate::keys::{self, DEPLOYMENT, ROLLOUT_STATE, STEP, key};
@@ -360,6 +360,11 @@ impl Deployments {
 
     pub(super) fn get(&self, id: &DeploymentId) -> Option<&Running> {
         self.running.get(id)
+    }
+
+    /// The deployment that a user has named.
+    pub(super) fn find(&self, id: &DeploymentId) -> Result<&Running, Error> {
+        self.get(id).ok_or_else(|| Error::NoDeployment(id.clone()))
     }
 
     /// The deployment that locks an app.

@@ -1,8 +1,8 @@
 //! Starts, advances and cancels deployments.
 
 use super::failure::failed_deployment;
-use super::{Deployments, Order, Turn};
-use crate::api::{ActionKind, Deployment, DeploymentId, Event, Outcome};
+use super::{Apps, Deployments, Order, Turn};
+use crate::api::{ActionKind, Deployment, DeploymentId, Error, Event, Outcome};
 use crate::catalog::Proposal;
 use crate::definition::{Awaited, PathId};
 use alloc::sync::Arc;
@@ -97,6 +97,18 @@ impl Deployments {
                 return;
             }
         }
+    }
+
+    /// Checks that a user may cancel the deployment `id`.
+    pub fn check_cancel(&self, id: &DeploymentId, apps: Apps<'_>) -> Result<(), Error> {
+        let Some(step) = self.find(id)?.skipped_step(apps) else {
+            return Ok(());
+        };
+        let message = alloc::format!(
+            "Apps would get their new versions although the step {step} has not completed. Roll \
+             the deployment back instead."
+        );
+        Err(Error::invalid("/", message))
     }
 
     /// Stops the deployment `id` without undoing it, and records in each of its apps why it ended.

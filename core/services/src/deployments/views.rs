@@ -1,7 +1,7 @@
 //! Read-only queries about the running deployments.
 
 use super::{Apps, Deployments, Running};
-use crate::api::{Action, AppDifference, Deployment, DeploymentView};
+use crate::api::{Action, AppDifference, Deployment, DeploymentId, DeploymentView, Error};
 use crate::definition::{PathId, Version};
 use crate::service::Service;
 use alloc::collections::BTreeMap;
@@ -17,6 +17,14 @@ impl Deployments {
 
     pub fn plans(&self) -> impl Iterator<Item = &Arc<Deployment>> {
         self.iter().map(|running| &running.plan)
+    }
+
+    pub fn plan(&self, id: &DeploymentId) -> Result<&Arc<Deployment>, Error> {
+        Ok(&self.find(id)?.plan)
+    }
+
+    pub fn is_paused(&self, id: &DeploymentId) -> Result<bool, Error> {
+        Ok(self.find(id)?.rollout_state.is_paused)
     }
 
     /// The deployment that locks an app.
@@ -102,8 +110,14 @@ impl Deployments {
         };
         let step = running.step() + 1;
         let steps = running.plan.steps.len();
+        // With edges, each step has the apps of one definition in a file.
+        let cause = if running.follows_edges && running.is_scaling() {
+            "an earlier definition"
+        } else {
+            "a dependency"
+        };
         Some(format!(
-            "It waits for a dependency: its deployment is in step {step} of {steps}, which is not \
+            "It waits for {cause}: its deployment is in step {step} of {steps}, which is not \
              finished for {first}{others}."
         ))
     }

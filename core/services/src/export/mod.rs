@@ -81,7 +81,7 @@ fn owner(name: &str, value: &[u8]) -> Result<Owner, DecodeError> {
         | keys::CERTIFICATE
         | keys::HOST_SERVICES => Some(Owner::NotExported),
         _ if name == RESCUED => Some(Owner::Scheduler),
-        keys::BALANCER | keys::CALLBACKS | keys::REVISION | keys::SETTINGS => {
+        keys::BALANCER | keys::CALLBACKS | keys::REQUEST | keys::REVISION | keys::SETTINGS => {
             Some(Owner::NotExported)
         }
         _ => None,

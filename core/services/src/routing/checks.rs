@@ -19,30 +19,35 @@ const PORTS_REPORTED_MAX: usize = 20;
 
 impl Routing {
     /// Checks a change before it is committed.
-    pub fn check(&self, change: &Change, proposal: &Proposal, apps: Apps<'_>) -> Result<(), Error> {
+    pub fn check(
+        &self,
+        changes: &[Change],
+        proposal: &Proposal,
+        apps: Apps<'_>,
+    ) -> Result<(), Error> {
         // Restoring an app must always be possible. `why` and the alerts then explain what is not
         // served.
         if matches!(
-            change,
-            Change::Rollback(_) | Change::AutoRevert(_) | Change::Attach { .. }
+            changes,
+            [Change::Rollback(_) | Change::AutoRevert(_) | Change::Attach { .. }]
         ) {
             return Ok(());
         }
-        self.check_names(change, proposal, apps)?;
-        check_published_ports(change, proposal, apps.config)
+        self.check_names(changes, proposal, apps)?;
+        check_published_ports(changes, proposal, apps.config)
     }
 
     /// Rejects a change that publishes a name which is still kept for another group, unless its
     /// author may change that group's apps too.
     pub fn check_released(
         &self,
-        change: &Change,
+        changes: &[Change],
         proposal: &Proposal,
         author: &Rights,
         now: Wall,
     ) -> Result<(), Error> {
         // A rollback restores the group's own names, and must always be possible.
-        if author.is_admin() || matches!(change, Change::Rollback(_) | Change::AutoRevert(_)) {
+        if author.is_admin() || matches!(changes, [Change::Rollback(_) | Change::AutoRevert(_)]) {
             return Ok(());
         }
         let mut problems = Vec::new();
@@ -65,7 +70,7 @@ impl Routing {
                         time(released.until)
                     );
                     let problem = Problem::new(format!("/publish({index})"), why);
-                    problems.push(problem_in(change, id, problem));
+                    problems.push(problem_in(changes, proposal, id, problem));
                 }
             }
         }
@@ -80,13 +85,18 @@ impl Routing {
     /// name.
     fn check_names(
         &self,
-        change: &Change,
+        changes: &[Change],
         proposal: &Proposal,
         apps: Apps<'_>,
     ) -> Result<(), Error> {
         let mut problems = Vec::new();
         let mut report = |id: &PathId, path: &str, message: String| {
-            problems.push(problem_in(change, id, Problem::new(path, message)));
+            problems.push(problem_in(
+                changes,
+                proposal,
+                id,
+                Problem::new(path, message),
+            ));
         };
         let network = &self.network;
         let mut count = network.apps().len();
@@ -166,7 +176,7 @@ impl Routing {
 /// Rejects a change that gives an app a port that apps may not publish. An app that has such a
 /// port already keeps it, so that it can still be changed.
 fn check_published_ports(
-    change: &Change,
+    changes: &[Change],
     proposal: &Proposal,
     config: &Config,
 ) -> Result<(), Error> {
@@ -183,15 +193,15 @@ fn check_published_ports(
             let index = published
                 .map(|one| &one.listener)
                 .position(|one| *one == Listener::Tcp(port));
-            let path = match (index, change) {
+            let path = match (index, proposal.origin(changes, &app.id)) {
                 _ if balancer_labels::ports(&after.app.labels).any(|own| own == port) => {
                     "/labels".into()
                 }
-                (Some(index), Change::Group { .. }) => format!("/publish({index})"),
+                (Some(index), Some((_, Change::Group { .. }))) => format!("/publish({index})"),
                 _ => String::from("/publish"),
             };
             let problem = Problem::new(path, config.why_not_publishable(port));
-            problems.push(problem_in(change, &app.id, problem));
+            problems.push(problem_in(changes, proposal, &app.id, problem));
         }
     }
     if problems.is_empty() {
@@ -202,7 +212,17 @@ fn check_published_ports(
 }
 
 /// Makes the path of a problem in the app `id` relative to the whole request.
-fn problem_in(change: &Change, id: &PathId, problem: Problem) -> Problem {
+fn problem_in(changes: &[Change], proposal: &Proposal, id: &PathId, problem: Problem) -> Problem {
+    match proposal.origin(changes, id) {
+        Some((_, change)) if changes.len() == 1 => problem_in_change(change, id, problem),
+        Some((index, change)) => {
+            problem_in_change(change, id, problem).under(&format!("/({index})"))
+        }
+        None => Problem::new("/", format!("{id}: {}", problem.message)),
+    }
+}
+
+fn problem_in_change(change: &Change, id: &PathId, problem: Problem) -> Problem {
     let index = match change {
         Change::Apps { apps, .. } if apps.len() == 1 => return problem,
         Change::Group { group, .. } => group.apps.iter().flatten().position(|app| app.id == *id),

@@ -2,7 +2,7 @@
 //! change would affect.
 
 use super::Services;
-use crate::api::{Affected, AppDifference, Change, Error};
+use crate::api::{Affected, AppDifference, DeploymentId, Error, Intent};
 use crate::catalog::Proposal;
 use crate::definition::{App, PathId};
 use crate::service::outlines;
@@ -18,21 +18,29 @@ impl Services {
         Some(&definition?.app)
     }
 
-    /// Lists everything that `change` would affect if it were the next request, so that the driver
-    /// can check the caller's permissions. That is each changed app, with the specs of its new
-    /// tasks unless it is only scaled or removed, the apps of deployments that it would cancel, the
-    /// data that it puts at risk, and the choice of roles.
+    /// Lists everything that the changes of `intent` would affect if it were the next request. That
+    /// is each changed app, with the specs of its new tasks unless it is only scaled or removed, the
+    /// apps of deployments that it would cancel, the data that it puts at risk, and the choice of
+    /// roles.
+    ///
+    /// The driver checks that the caller may launch those tasks. The scheduler checks the rest.
     ///
     /// # Errors
-    /// If the change is invalid.
-    pub fn affected(&self, change: &Change, force: bool, now: Now) -> Result<Vec<Affected>, Error> {
-        let cancels = force || matches!(change, Change::Rollback(_));
-        let proposal = self.propose(change, now)?;
+    /// If a change is invalid.
+    pub fn affected(&self, intent: &Intent, now: Now) -> Result<Vec<Affected>, Error> {
+        let proposal = self.propose(&intent.changes, now)?;
+        Ok(self.affected_by(&proposal, &self.cancelled_by(intent, &proposal)))
+    }
+
+    pub(super) fn affected_by(
+        &self,
+        proposal: &Proposal,
+        cancelled: &BTreeSet<DeploymentId>,
+    ) -> Vec<Affected> {
         let mut affected = Vec::new();
         if proposal.chooses_roles {
             affected.push(Affected::Roles);
         }
-        let mut cancelled = BTreeSet::new();
         for app in &proposal.apps {
             let before = app.before.as_ref().map(|definition| &*definition.app);
             let id = app.id.clone();
@@ -53,20 +61,16 @@ impl Services {
                 let id = app.id.clone();
                 affected.push(Affected::Data { id, effect });
             }
-            // If the change cancels a running deployment, all apps of that deployment are affected
-            // too. They may belong to other teams.
-            if cancels
-                && let Some(plan) = self.deployments.plan_locking(&app.id)
-                && cancelled.insert(&plan.id)
-            {
-                let others = plan.apps.iter();
-                affected.extend(others.map(|other| without_new_tasks(other.id.clone())));
-            }
+        }
+        // The other apps of a cancelled deployment may belong to other teams.
+        for plan in cancelled.iter().flat_map(|id| self.deployments.plan(id)) {
+            let others = plan.apps.iter();
+            affected.extend(others.map(|other| without_new_tasks(other.id.clone())));
         }
         for volume in &proposal.volumes {
-            self.add_effects_of_volume(volume, &proposal, &mut affected);
+            self.add_effects_of_volume(volume, proposal, &mut affected);
         }
-        Ok(affected)
+        affected
     }
 
     /// Removing a named volume does not put its data at risk, because it never expires.
@@ -130,12 +134,5 @@ fn without_new_tasks(id: PathId) -> Affected {
 /// permission check uses this: a caller who only scales an app does not choose what its tasks run,
 /// so their user, secrets and host paths are not checked again.
 fn only_scales(before: Option<&App>, after: &App) -> bool {
-    let Some(before) = before else {
-        return false;
-    };
-    let scaled = App {
-        instances: after.instances,
-        ..before.clone()
-    };
-    scaled == *after
+    before.is_some_and(|before| before.differs_only_in_instances(after))
 }

@@ -1,10 +1,11 @@
-//! Takes a change of apps or groups through the catalog and the machines, in the order that they
-//! need. It is checked completely before anything is changed.
+//! Takes the changes of an intent through the catalog and the machines, in the order that they
+//! need. They are checked completely before anything is changed.
 
 use super::{Services, Turn};
 use crate::Hint;
 use crate::api::{
-    AppChange, Change, Changed, Deployment, DeploymentId, Error, Event, KillCause, Mode, Selection,
+    AppChange, Change, Changed, DataFate, Deployment, DeploymentId, Error, Event, Force, Intent,
+    KillCause, Mode, Selection,
 };
 use crate::catalog::{Draft, Proposal};
 use crate::definition::PathId;
@@ -19,85 +20,163 @@ use tepui_core::access::Rights;
 use tepui_core::ids::UpdateId;
 use tepui_core::time::Now;
 
+/// Valid changes that are not stored yet.
+pub(super) struct Prepared {
+    pub proposal: Proposal,
+    /// The deployments that lock one of the changed apps, or that the changes roll back.
+    pub conflicts: BTreeSet<DeploymentId>,
+    /// All of those if the changes may cancel them, and otherwise none.
+    pub cancelled: BTreeSet<DeploymentId>,
+    /// See [`crate::Plan::blocked_by`].
+    pub blocked_by: Option<Error>,
+    rollout_state: RolloutState,
+}
+
 impl Services {
-    /// Validates and plans a change. Unless `dry_run` is set, also cancels the deployments that
-    /// conflict with it, stores it, and starts its deployment. A deployment conflicts if it locks
-    /// one of the changed apps, and the change is then rejected unless `force` is set or it is a
-    /// rollback.
+    /// Applies changes that the scheduler itself makes. They have no author.
     pub(super) fn change(
         &mut self,
-        change: &Change,
-        force: bool,
-        dry_run: bool,
+        intent: &Intent,
         turn: &mut Turn<'_>,
     ) -> Result<Changed, Error> {
-        self.change_as(
-            &Rights::all(),
-            change,
-            force,
-            dry_run,
-            &BTreeSet::new(),
-            turn,
-        )
-    }
-
-    /// Like [`Self::change`], with the permissions of its author, and the volumes that the author
-    /// allows to start empty.
-    pub(super) fn change_as(
-        &mut self,
-        author: &Rights,
-        change: &Change,
-        force: bool,
-        dry_run: bool,
-        may_start_empty: &BTreeSet<PathId>,
-        turn: &mut Turn<'_>,
-    ) -> Result<Changed, Error> {
-        let mut proposal = self.propose(change, turn.now)?;
-        self.routing
-            .check_released(change, &proposal, author, turn.now.wall)?;
-        let data = self.data_changes(change, &proposal, may_start_empty);
-        if !dry_run {
-            data.check()?;
-            let apps = self.apps_for_deployments();
-            self.deployments.admit(change, &proposal, force, apps)?;
-        }
-        let id = DeploymentId::new(&UpdateId::draw(&mut self.shared.rng).to_string());
-        let apps = self.apps_for_deployments();
-        let (mut changed, rollout_state) = self.deployments.prepare(id, change, &proposal, apps);
-        changed
-            .hints
-            .extend(data.hints().into_iter().map(Hint::from));
-        changed.data = data;
-        changed.hints.append(&mut proposal.hints);
-        changed
-            .hints
-            .extend(self.missing_secrets(&proposal).map(Hint::from));
-        changed.hints.extend(
-            super::steps::hints(change, &proposal)
-                .into_iter()
-                .map(Hint::from),
-        );
-        let about_routes = self.routing.hints(&proposal, self.apps_for_routing());
-        changed
-            .hints
-            .extend(about_routes.into_iter().map(Hint::from));
-        if !dry_run {
-            self.commit(change, &proposal, &changed.deployment, rollout_state, turn);
-        }
+        let (mut changed, prepared) = self.prepare(intent, &Rights::all(), turn.now)?;
+        self.accept(&intent.changes, prepared, &mut changed, turn)?;
         Ok(changed)
     }
 
-    /// Applies an accepted change, and starts its deployment `plan`.
+    /// Validates the changes of an intent, checks the permissions for all that they affect, and
+    /// plans their deployment.
+    pub(super) fn prepare(
+        &self,
+        intent: &Intent,
+        author: &Rights,
+        now: Now,
+    ) -> Result<(Changed, Prepared), Error> {
+        let changes = &intent.changes[..];
+        let mut proposal = self.propose(changes, now)?;
+        let conflicts = self.deployments.conflicts(changes, &proposal);
+        let cancelled = self.cancelled_by(intent, &proposal);
+        if !author.is_admin() {
+            for affected in self.affected_by(&proposal, &cancelled) {
+                self.permit(&affected, author)?;
+            }
+        }
+        self.routing
+            .check_released(changes, &proposal, author, now.wall)?;
+        let apps = self.apps_for_deployments();
+        let force = !cancelled.is_empty();
+        let admitted = self.deployments.admit(changes, &proposal, force, apps);
+        let (mut changed, rollout_state) = self.deployments.prepare(changes, &proposal, apps);
+        changed.data = self.data_changes(changes, &proposal, &intent.start_empty);
+        if intent.wipe {
+            let left = changed.data.left_behind.iter_mut();
+            for own in left.filter(|left| !left.owner.is_named_volume()) {
+                own.fate = DataFate::Deleted;
+            }
+        }
+        let hints = &mut changed.hints;
+        hints.extend(changed.data.hints().into_iter().map(Hint::from));
+        hints.append(&mut proposal.hints);
+        hints.extend(self.missing_secrets(&proposal).map(Hint::from));
+        let about_steps = super::steps::hints(changes, &proposal);
+        hints.extend(about_steps.into_iter().map(Hint::from));
+        let about_routes = self.routing.hints(&proposal, self.apps_for_routing());
+        hints.extend(about_routes.into_iter().map(Hint::from));
+        let prepared = Prepared {
+            proposal,
+            conflicts,
+            cancelled,
+            blocked_by: admitted.err(),
+            rollout_state,
+        };
+        Ok((changed, prepared))
+    }
+
+    /// The deployments that the intent conflicts with, if it may cancel them.
+    pub(super) fn cancelled_by(
+        &self,
+        intent: &Intent,
+        proposal: &Proposal,
+    ) -> BTreeSet<DeploymentId> {
+        let conflicts = self.deployments.conflicts(&intent.changes, proposal);
+        let may_cancel = match intent.force {
+            _ if self.deployments.undone_by(&intent.changes).is_some() => true,
+            Force::Never => false,
+            Force::ToStop => {
+                let mut plans = conflicts.iter().flat_map(|id| self.deployments.plan(id));
+                plans.all(|plan| self.may_cancel_to_stop(&intent.changes, plan))
+            }
+            Force::Always => true,
+        };
+        if may_cancel {
+            conflicts
+        } else {
+            BTreeSet::new()
+        }
+    }
+
+    /// See [`Force::ToStop`].
+    fn may_cancel_to_stop(&self, changes: &[Change], plan: &Deployment) -> bool {
+        let id = match changes {
+            [Change::DeleteGroup(group)] => {
+                return plan.apps.iter().all(|app| group.contains(&app.id));
+            }
+            [Change::DeleteApp(id)] => id,
+            [Change::Apps { apps, .. }] => match &apps[..] {
+                [(id, AppChange::Scale(0))] => id,
+                _ => return false,
+            },
+            _ => return false,
+        };
+        let is_down = self.app(id).is_some_and(|view| {
+            if view.definition.app.health_checks.is_empty() {
+                view.counts.running == 0
+            } else {
+                view.counts.healthy == 0
+            }
+        });
+        plan.apps.len() == 1 || is_down
+    }
+
+    /// Stores prepared changes and starts their deployment, unless they need a further order or are
+    /// blocked. `changed` gets the deployment's id.
+    pub(super) fn accept(
+        &mut self,
+        changes: &[Change],
+        prepared: Prepared,
+        changed: &mut Changed,
+        turn: &mut Turn<'_>,
+    ) -> Result<(), Error> {
+        changed.data.check()?;
+        if let Some(error) = prepared.blocked_by {
+            return Err(error);
+        }
+        assert_eq!(prepared.conflicts, prepared.cancelled);
+        let plan = &mut changed.deployment;
+        self.commit(
+            changes,
+            &prepared.proposal,
+            plan,
+            prepared.rollout_state,
+            turn,
+        );
+        Ok(())
+    }
+
+    /// Applies accepted changes, and starts their deployment `plan`, which gets its id here.
     pub(super) fn commit(
         &mut self,
-        change: &Change,
+        changes: &[Change],
         proposal: &Proposal,
-        plan: &Arc<Deployment>,
+        plan: &mut Arc<Deployment>,
         rollout_state: RolloutState,
         turn: &mut Turn<'_>,
     ) {
-        let undone = self.deployments.undone_by(change).map(|plan| plan.version);
-        for id in &self.deployments.conflicts(change, proposal) {
+        let id = UpdateId::draw(&mut self.shared.rng).to_string();
+        Arc::make_mut(plan).id = DeploymentId::new(&id);
+        let plan = &*plan;
+        let undone = self.deployments.undone_by(changes).map(|plan| plan.version);
+        for id in &self.deployments.conflicts(changes, proposal) {
             self.tell_deployments(
                 ToDeployments::Supersede {
                     id,
@@ -106,11 +185,11 @@ impl Services {
                 turn,
             );
         }
-        self.before_commit(change, plan, turn);
+        self.before_commit(changes, plan, turn);
         if !proposal.is_empty() {
             self.leave_volumes(proposal, turn);
             self.catalog.commit(proposal, turn.step);
-            self.define_volumes(change, proposal, turn);
+            self.define_volumes(changes, proposal, turn);
             self.update_roles(proposal, turn.step);
             self.tell_routing(ToRouting::Committed(proposal), turn);
             // All new apps get their names at once, even those that wait for a later step.
@@ -119,7 +198,7 @@ impl Services {
             }
         }
         let start = ToDeployments::Start {
-            change,
+            changes,
             proposal,
             plan,
             rollout_state,
@@ -129,7 +208,7 @@ impl Services {
         if let Some(version) = undone {
             self.tell_volumes(ToVolumes::RolledBack(version), turn);
         }
-        if let Change::Attach { volumes, replace } = change {
+        if let [Change::Attach { volumes, replace }] = changes {
             let attach = ToVolumes::Attach {
                 volumes,
                 replace,
@@ -142,46 +221,49 @@ impl Services {
     /// Applies the side effects of an accepted change that need the previous catalog. They concern
     /// the volumes of removed apps, the tasks that a kill-and-scale request selects, the secrets of
     /// a rollback, and the events for changed groups.
-    fn before_commit(&mut self, change: &Change, plan: &Deployment, turn: &mut Turn<'_>) {
+    fn before_commit(&mut self, changes: &[Change], plan: &Deployment, turn: &mut Turn<'_>) {
         self.tell_volumes(ToVolumes::Removing(plan), turn);
-        match change {
-            Change::KillAndScale(selection) => {
-                for task in self.select(selection).unwrap_or_default() {
-                    self.touch_service(task.app_id(), turn, |service, cx| {
-                        service.kill(&task.id, KillCause::Scaled, cx);
-                    });
+        for change in changes {
+            match change {
+                Change::KillAndScale(selection) => {
+                    for task in self.select(selection).unwrap_or_default() {
+                        self.touch_service(task.app_id(), turn, |service, cx| {
+                            service.kill(&task.id, KillCause::Scaled, cx);
+                        });
+                    }
                 }
+                Change::Group { group, .. } => {
+                    turn.emit(Event::GroupChanged(group.id.clone(), plan.version));
+                }
+                Change::ScaleGroup(id, _)
+                | Change::RevertGroup(id, _)
+                | Change::DeleteGroup(id) => {
+                    turn.emit(Event::GroupChanged(id.clone(), plan.version));
+                }
+                Change::Rollback(_) | Change::AutoRevert(_) => {
+                    // Make the rollback's tasks receive the secret values that last worked.
+                    self.roll_back_secrets(plan, turn);
+                    // Skip the input below: a rollback gives a removed app its volumes back.
+                    return;
+                }
+                Change::Apps { .. }
+                | Change::DeleteApp(_)
+                | Change::Restart(_)
+                | Change::Attach { .. } => {}
             }
-            Change::Group { group, .. } => {
-                turn.emit(Event::GroupChanged(group.id.clone(), plan.version));
-            }
-            Change::ScaleGroup(id, _) | Change::RevertGroup(id, _) | Change::DeleteGroup(id) => {
-                turn.emit(Event::GroupChanged(id.clone(), plan.version));
-            }
-            Change::Rollback(_) | Change::AutoRevert(_) => {
-                // Make the rollback's tasks receive the secret values that last worked.
-                self.roll_back_secrets(plan, turn);
-                // Skip the input below: a rollback gives a removed app its volumes back.
-                return;
-            }
-            Change::Apps { .. }
-            | Change::DeleteApp(_)
-            | Change::Restart(_)
-            | Change::Attach { .. } => {}
         }
         self.tell_volumes(ToVolumes::Creating(plan), turn);
     }
 
-    /// Validates a change, and computes its differences from the catalog without applying them.
-    /// This is the first stage of every change to apps or groups. The result is then committed and
-    /// deployed, or only examined for a dry run or a permission check.
-    pub(super) fn propose(&self, change: &Change, now: Now) -> Result<Proposal, Error> {
-        let proposal = self.propose_with(change, now, &|_| ())?;
-        let renewals = self.renewals(change, &proposal)?;
+    /// Validates changes, and computes their differences from the catalog without applying them.
+    /// This is the first stage of every change to apps or groups.
+    pub(super) fn propose(&self, changes: &[Change], now: Now) -> Result<Proposal, Error> {
+        let proposal = self.propose_with(changes, now, &|_| ())?;
+        let renewals = self.renewals(changes, &proposal)?;
         if renewals.is_empty() {
             return Ok(proposal);
         }
-        self.propose_with(change, now, &|draft| {
+        self.propose_with(changes, now, &|draft| {
             for (id, renewal) in &renewals {
                 draft.renew(id, *renewal);
             }
@@ -191,7 +273,7 @@ impl Services {
     /// Like [`Self::propose`], with the further changes that `extend` adds.
     pub(super) fn propose_with(
         &self,
-        change: &Change,
+        changes: &[Change],
         now: Now,
         extend: &dyn Fn(&mut Draft<'_>),
     ) -> Result<Proposal, Error> {
@@ -206,54 +288,17 @@ impl Services {
             &granted,
             &unused,
         );
-        match change {
-            Change::Apps { apps, mode } => {
-                for (index, (id, change)) in apps.iter().enumerate() {
-                    // With several apps, the paths in errors start with the app's index.
-                    let place = if apps.len() > 1 {
-                        format!("/({index})")
-                    } else {
-                        String::new()
-                    };
-                    draft.change_app(id, change, *mode, &place)?;
-                }
-            }
-            Change::DeleteApp(id) => draft.delete_app(id)?,
-            Change::Restart(id) => draft.restart(id)?,
-            Change::KillAndScale(selection) => {
-                for (id, instances) in self.scaled_down(selection)? {
-                    let no_path_prefix = "";
-                    draft.change_app(
-                        &id,
-                        &AppChange::Scale(instances),
-                        Mode::Update,
-                        no_path_prefix,
-                    )?;
-                }
-            }
-            Change::Group { group, mode } => draft.change_group(group, *mode)?,
-            Change::ScaleGroup(id, factor) => draft.scale_group(id, *factor)?,
-            Change::RevertGroup(id, version) => draft.revert_group(id, *version)?,
-            Change::DeleteGroup(id) => draft.delete_group(id)?,
-            Change::Rollback(id) | Change::AutoRevert(id) => {
-                let apps = self.apps_for_deployments();
-                self.deployments.undo(change, id, &mut draft, now, apps)?;
-            }
-            Change::Attach { volumes, replace } => {
-                self.procedures.check_attach(volumes)?;
-                let apps = self.apps_for_volumes();
-                (replace.iter()).try_for_each(|key| apps.check_no_job_mounts(key))?;
-                // Recreate the app of the volumes if it was removed.
-                draft.revive(&*self.volumes.check_attach(volumes, replace, apps)?);
-            }
+        for (index, change) in changes.iter().enumerate() {
+            draft.begin_change(index);
+            self.draft_change(change, &index_path(index, changes.len()), &mut draft, now)?;
         }
         extend(&mut draft);
         let mut proposal = draft.propose()?;
         self.roles.check(&proposal)?;
         self.check_named(&proposal)?;
         self.routing
-            .check(change, &proposal, self.apps_for_routing())?;
-        if matches!(change, Change::KillAndScale(_)) {
+            .check(changes, &proposal, self.apps_for_routing())?;
+        if matches!(changes, [Change::KillAndScale(_)]) {
             // Scale all apps in one step. The tasks are killed immediately, so an app that waited
             // for a later step would replace them.
             proposal.ranks.fill(0);
@@ -263,6 +308,47 @@ impl Services {
                 apps.any(|app| self.deployments.unfinished_beside(&app.id).next().is_some());
         }
         Ok(proposal)
+    }
+
+    /// Adds one change to the draft. The paths of its problems start with `place`.
+    fn draft_change(
+        &self,
+        change: &Change,
+        place: &str,
+        draft: &mut Draft<'_>,
+        now: Now,
+    ) -> Result<(), Error> {
+        match change {
+            Change::Apps { apps, mode } => {
+                for (index, (id, change)) in apps.iter().enumerate() {
+                    let place = format!("{place}{}", index_path(index, apps.len()));
+                    draft.change_app(id, change, *mode, &place)?;
+                }
+            }
+            Change::DeleteApp(id) => draft.delete_app(id)?,
+            Change::Restart(id) => draft.restart(id, place)?,
+            Change::KillAndScale(selection) => {
+                for (id, instances) in self.scaled_down(selection)? {
+                    draft.change_app(&id, &AppChange::Scale(instances), Mode::Update, place)?;
+                }
+            }
+            Change::Group { group, mode } => draft.change_group(group, *mode, place)?,
+            Change::ScaleGroup(id, factor) => draft.scale_group(id, *factor, place)?,
+            Change::RevertGroup(id, version) => draft.revert_group(id, *version)?,
+            Change::DeleteGroup(id) => draft.delete_group(id)?,
+            Change::Rollback(id) | Change::AutoRevert(id) => {
+                let apps = self.apps_for_deployments();
+                self.deployments.undo(change, id, draft, now, apps)?;
+            }
+            Change::Attach { volumes, replace } => {
+                self.procedures.check_attach(volumes)?;
+                let apps = self.apps_for_volumes();
+                (replace.iter()).try_for_each(|key| apps.check_no_job_mounts(key))?;
+                // Recreate the app of the volumes if it was removed.
+                draft.revive(&*self.volumes.check_attach(volumes, replace, apps)?);
+            }
+        }
+        Ok(())
     }
 
     /// Returns the number of instances that each app has left without the selected tasks, for a
@@ -292,5 +378,14 @@ impl Services {
             *instances = instances.saturating_sub(1);
         }
         Ok(remaining)
+    }
+}
+
+/// The start of the paths in errors about one element of a list. A single element needs none.
+fn index_path(index: usize, length: usize) -> String {
+    if length > 1 {
+        format!("/({index})")
+    } else {
+        String::new()
     }
 }

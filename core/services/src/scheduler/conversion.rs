@@ -4,17 +4,16 @@
 //! They do apply to a rollback of this change.
 
 use super::{Services, Turn};
-use crate::api::{Affected, AppChange, Change, DeploymentId, Error, Mode, VolumeWork};
+use crate::api::{Affected, AppChange, Change, Error, Mode, VolumeWork};
 use crate::catalog::Proposal;
 use crate::definition::{App, Definition, PathId};
 use crate::procedures::{Host, Rewrite, Scope};
 use crate::service::outlines;
 use crate::volumes::Input as ToVolumes;
 use alloc::collections::BTreeSet;
-use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use tepui_core::ids::UpdateId;
+use core::slice;
 use tepui_core::time::Now;
 
 impl Services {
@@ -24,11 +23,12 @@ impl Services {
             apps: rewrite.apps.iter().map(replace).collect(),
             mode: Mode::Update,
         };
-        let proposal = self.propose_with(&change, now, &|draft| {
+        let proposal = self.propose_with(slice::from_ref(&change), now, &|draft| {
             draft.convert_volumes(&rewrite.volumes, rewrite.removed.as_ref());
         })?;
         let apps = self.apps_for_deployments();
-        self.deployments.admit(&change, &proposal, false, apps)?;
+        self.deployments
+            .admit(slice::from_ref(&change), &proposal, false, apps)?;
         Ok((change, proposal))
     }
 
@@ -58,10 +58,16 @@ impl Services {
         let proposed = self.propose_rewrite(rewrite, turn.now);
         let (change, proposal) = proposed.expect("it was checked in this step");
         self.with_volumes(turn, |machine, turn| machine.delete_emptied(source, turn));
-        let id = DeploymentId::new(&UpdateId::draw(&mut self.shared.rng).to_string());
         let apps = self.apps_for_deployments();
-        let (changed, rollout_state) = self.deployments.prepare(id, &change, &proposal, apps);
-        self.commit(&change, &proposal, &changed.deployment, rollout_state, turn);
+        let changes = &[change];
+        let (mut changed, rollout_state) = self.deployments.prepare(changes, &proposal, apps);
+        self.commit(
+            changes,
+            &proposal,
+            &mut changed.deployment,
+            rollout_state,
+            turn,
+        );
         for spare in spares {
             let attach = ToVolumes::Attach {
                 volumes: &BTreeSet::from([Arc::clone(spare)]),

@@ -4,7 +4,7 @@
 use super::apps::AppsMut;
 use super::{Services, Turn};
 use crate::Writes;
-use crate::api::{ActionKind, Error};
+use crate::api::{ActionKind, Error, Intent};
 use crate::catalog::Catalog;
 use crate::definition::PathId;
 use crate::deployments::{self, Apps, Deployments, Host, Input, Order, Request};
@@ -133,7 +133,7 @@ impl Services {
         let rollback =
             self.with_deployments(turn, |machine, turn| machine.fail(app, &cause, state, turn));
         if let Some(rollback) = rollback {
-            let changed = self.change(&rollback, true, false, turn).ok();
+            let changed = self.change(&Intent::of(rollback, true), turn).ok();
             let plan = changed.as_ref().map(|changed| &*changed.deployment);
             self.tell_deployments(Input::Reverted(plan), turn);
         }

@@ -13,14 +13,17 @@ mod apps;
 mod changes;
 mod conversion;
 mod deployments;
+mod effects;
 mod evacuation;
 mod events;
 mod export;
+mod intents;
 mod invariants;
 mod lasting;
 mod load;
 mod named;
 mod notices;
+mod permissions;
 mod placement;
 mod pods;
 mod procedures;
@@ -33,7 +36,7 @@ mod secrets;
 mod steps;
 mod volumes;
 
-use crate::api::{ActionKind, Answer, Change, Notices, Output, ProcedureRequest, Request};
+use crate::api::{ActionKind, Answer, Change, Notices, Output, ProcedureRequest, Receipt, Request};
 use crate::catalog::Catalog;
 use crate::definition::PathId;
 use crate::deployments::{Deployments, Input as ToDeployments};
@@ -58,6 +61,7 @@ use tepui_core::scheduler::Event;
 use tepui_core::scheduler::replicated::{Entries, Replicated};
 use tepui_core::time::{Now, Time};
 use tepui_core::wire::{self, DecodeError};
+use tepui_workload::RequestResults;
 
 /// The maximum number of tasks that the scheduler launches or kills on its own in one step. The
 /// rest follow in later steps.
@@ -90,6 +94,7 @@ pub struct Services {
     notices: BTreeMap<PathId, Arc<Notices>>,
     /// Whether this leader has yet to finish its first step.
     is_new_leader: bool,
+    receipts: RequestResults<Receipt>,
 }
 
 impl Serialize for Services {
@@ -385,6 +390,7 @@ impl Replicated for Services {
             roles: roles::Roles::restore(entries)?,
             notices: BTreeMap::new(),
             is_new_leader: true,
+            receipts: RequestResults::restore(entries)?,
         };
         all.restore_named(now, entries)?;
         Ok(all)
@@ -426,6 +432,15 @@ impl Replicated for Services {
                     | Change::ScaleGroup(..)
                     | Change::RevertGroup(..)
             ),
+            Request::Apply { intent, .. } => intent.changes.iter().any(|change| {
+                matches!(
+                    change,
+                    Change::Apps { .. }
+                        | Change::Group { .. }
+                        | Change::ScaleGroup(..)
+                        | Change::RevertGroup(..)
+                )
+            }),
             Request::Procedures(ProcedureRequest::Start(order)) => !order.dry_run,
             Request::Procedures(ProcedureRequest::StartDueTest(_)) => true,
             other => matches!(other, Request::Subscribe(_) | Request::Spare(..)),

@@ -1,12 +1,10 @@
 //! Describes the scheduler's apps in the form that [placement predictions](crate::placement) need.
 
 use super::Services;
-use crate::api::{ActionKind, AppDifference, Changed, Deployment, Error};
+use crate::api::{ActionKind, AppDifference, Change, Deployment};
 use crate::definition::{App, Definition, PathId};
 use crate::placement::{AppPlacement, Reliability};
 use crate::service::{DataHold, Service};
-use crate::{Change, Writes};
-use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use tepui_core::ids::AgentId;
@@ -151,32 +149,5 @@ impl Services {
         let host = self.shared.named.host_of(&definition.app);
         placement.census.pin(host.map(|agent| agent.id.clone()));
         placement
-    }
-
-    /// Returns the deployment that a change would start, without changing anything. Prediction
-    /// tools use this to show the effect of a change before a user makes it.
-    ///
-    /// # Errors
-    /// The same as for the real request. Unlike a dry run, this checks the limit on deployments,
-    /// and also locks unless `force` is set. Like a dry run, it only reports
-    /// [`crate::DataChanges::unconfirmed`].
-    pub fn plan(&mut self, change: &Change, force: bool, now: Now) -> Result<Changed, Error> {
-        let step = &mut Writes::default();
-        let changed = self.change(change, force, true, &mut super::Turn { now, step })?;
-        let apps = changed.deployment.apps.iter();
-        let locks: BTreeSet<_> = apps
-            .filter_map(|app| self.deployments.plan_locking(&app.id))
-            .map(|plan| plan.id.clone())
-            .collect();
-        let is_forced = force || matches!(change, Change::Rollback(_) | Change::AutoRevert(_));
-        if !locks.is_empty() && !is_forced {
-            return Err(Error::Locked(locks.into_iter().collect()));
-        }
-        let limit = self.shared.config.deployments_max;
-        let adds_one = locks.is_empty() && !changed.deployment.apps.is_empty();
-        if adds_one && self.deployments.len() >= limit {
-            return Err(Error::TooManyDeployments(limit));
-        }
-        Ok(changed)
     }
 }

@@ -1,9 +1,8 @@
 //! Passes requests to the machines and apps. Each is checked completely before anything is changed.
 
 use super::{Services, Turn};
-use crate::api::{Answer, Changed, Error, KillCause, Reply, Request, Selection, Task};
+use crate::api::{Answer, Command, Error, Intent, KillCause, Reply, Request, Selection, Task};
 use crate::definition::PathId;
-use crate::deployments;
 use crate::keys::CALLBACKS;
 use crate::service::Service;
 use crate::volumes::{self, Input as ToVolumes};
@@ -27,44 +26,22 @@ impl Services {
     pub(super) fn handle_request(&mut self, request: Request, turn: &mut Turn<'_>) -> Answer {
         self.refuse_in_trial(&request)?;
         match request {
-            Request::Change {
-                change,
-                force,
-                dry_run,
-            } => {
-                let changed = self.change(&change, force, dry_run, turn)?;
-                return Ok(self.authored(changed, &Rights::all(), dry_run, turn));
+            Request::Plan { intent, rights } => {
+                let plan = self.plan(&intent, &rights, turn.now)?;
+                return Ok(Reply::Planned(Box::new(plan)));
             }
-            // The same as `Change`, but with the caller's permissions, which are recorded for the
-            // changed apps.
-            Request::Guarded {
-                change,
-                force,
-                dry_run,
+            Request::Apply {
+                intent,
                 rights,
-            } => {
-                let none = BTreeSet::new();
-                let changed = self.change_as(&rights, &change, force, dry_run, &none, turn)?;
-                return Ok(self.authored(changed, &rights, dry_run, turn));
-            }
-            Request::StartingEmpty {
-                change,
-                force,
-                dry_run,
-                rights,
-                volumes,
-            } => {
-                let changed = self.change_as(&rights, &change, force, dry_run, &volumes, turn)?;
-                return Ok(self.authored(changed, &rights, dry_run, turn));
+                basis,
+                key,
+            } => return self.apply(&intent, &rights, basis, key, turn),
+            Request::Change { .. } | Request::Guarded { .. } | Request::StartingEmpty { .. } => {
+                return self.handle_change(request, turn);
             }
             Request::Kill { tasks, wipe } => return self.kill(&tasks, wipe, turn),
-            Request::Cancel(id) => self.ask_deployments(deployments::Request::Cancel(id), turn)?,
-            Request::ResetDelay(id) => {
-                if self.stored_app(&id).is_none() {
-                    return Err(Error::NoApp(id));
-                }
-                self.touch_service(&id, turn, Service::reset_delay);
-            }
+            Request::Cancel(id) => self.run_command(&Command::Cancel(id), turn)?,
+            Request::ResetDelay(id) => self.run_command(&Command::ResetDelay(id), turn)?,
             Request::Subscribe(url) => self.subscribe(url, turn)?,
             Request::Unsubscribe(url) => {
                 self.callbacks.remove(&url);
@@ -76,7 +53,7 @@ impl Services {
                     .on_balancer(&name, &removed, turn.now, turn.step)?;
             }
             Request::Control(id, control) => {
-                self.ask_deployments(deployments::Request::Control(id, control), turn)?;
+                self.run_command(&Command::Control(id, control), turn)?;
             }
             Request::CpuUse(uses) => self.on_cpu_use(uses, turn),
             Request::Traffic { name, apps } => self.on_traffic(&name, &apps, turn),
@@ -120,18 +97,38 @@ impl Services {
         Ok(Reply::Done)
     }
 
-    /// Records that a caller with these permissions has made a change, and returns the reply.
-    fn authored(
-        &mut self,
-        changed: Changed,
-        permissions: &Rights,
-        dry_run: bool,
-        turn: &mut Turn<'_>,
-    ) -> Reply {
-        if !dry_run {
-            self.tell_volumes(ToVolumes::Authored(&changed.deployment, permissions), turn);
-        }
-        Reply::Changed(Box::new(changed))
+    fn handle_change(&mut self, request: Request, turn: &mut Turn<'_>) -> Answer {
+        let (intent, rights, dry_run) = match request {
+            Request::Change {
+                change,
+                force,
+                dry_run,
+            } => (Intent::of(change, force), Arc::new(Rights::all()), dry_run),
+            Request::Guarded {
+                change,
+                force,
+                dry_run,
+                rights,
+            } => (Intent::of(change, force), rights, dry_run),
+            Request::StartingEmpty {
+                change,
+                force,
+                dry_run,
+                rights,
+                volumes,
+            } => {
+                let mut intent = Intent::of(change, force);
+                intent.start_empty = volumes;
+                (intent, rights, dry_run)
+            }
+            _ => unreachable!("the caller has matched the request"),
+        };
+        let changed = if dry_run {
+            self.plan(&intent, &rights, turn.now)?.changed
+        } else {
+            (self.apply(&intent, &rights, None, None, turn)?).into_changed()
+        };
+        Ok(Reply::Changed(Box::new(changed.expect("it has a change"))))
     }
 
     /// Stores a callback URL that receives all events. This implements Marathon's event

@@ -1,7 +1,7 @@
 //! Starts the apps that wait for a secret, and restarts those whose secret has changed.
 
 use super::{Services, Turn};
-use crate::api::{Change, Deployment};
+use crate::api::{Change, Deployment, Intent};
 use crate::catalog::Proposal;
 use crate::definition::PathId;
 use crate::service::Service;
@@ -68,7 +68,7 @@ impl Services {
             // If the restart is rejected, it is retried the next time that the app converges.
             if self.has_old_secret(id)
                 && self
-                    .change(&Change::Restart(id.clone()), false, false, turn)
+                    .change(&Intent::of(Change::Restart(id.clone()), false), turn)
                     .is_ok()
             {
                 self.with_service(id, turn, Service::begin_secret_restart);

@@ -23,23 +23,19 @@ impl Services {
         self.tell_volumes(ToVolumes::StepBegins, turn);
     }
 
-    /// The apps that the deployment of `change` needs besides the differences in `proposal`.
+    /// The apps that the deployment of `changes` needs besides the differences in `proposal`.
     pub(super) fn renewals(
         &self,
-        change: &Change,
+        changes: &[Change],
         proposal: &Proposal,
     ) -> Result<BTreeMap<PathId, Renewal>, Error> {
         let mut renewals = BTreeMap::new();
-        if self.deployments.undone_by(change).is_some() {
+        if self.deployments.undone_by(changes).is_some() {
             return Ok(renewals);
         }
-        let steps = self.steps_to_run(change, proposal);
-        let missing = self.missing_dependencies(change, &steps, proposal);
-        renewals.extend(
-            missing
-                .iter()
-                .map(|id| (id.clone(), Renewal { run_order: None })),
-        );
+        let steps = self.steps_to_run(changes, proposal);
+        let missing = self.missing_dependencies(changes, &steps, proposal);
+        renewals.extend(missing.iter().map(|id| (id.clone(), Renewal::default())));
         let mut superseded = BTreeSet::new();
         for id in proposal
             .apps
@@ -54,18 +50,22 @@ impl Services {
             if !superseded.insert(&plan.id) {
                 continue;
             }
+            let delays = self.deployments.stages_ahead(id);
             for unfinished in self.deployments.unfinished_beside(id) {
                 let id = &unfinished.app.id;
                 let is_step = self.definition_after(id, proposal).is_some_and(runs);
                 // A return to an earlier version ends the order, as a rollback does.
-                let is_open = is_step && !is_revert(change, id);
+                let is_open = is_step && !is_revert(changes, proposal, id);
                 let run_order = unfinished.run_order.filter(|_| is_open);
-                renewals.insert(id.clone(), Renewal { run_order });
+                let delay = delays.get(id).copied().unwrap_or(0);
+                renewals.insert(id.clone(), Renewal { run_order, delay });
             }
         }
         for id in steps {
             let outcome = self.services.get(&id).and_then(Service::step_outcome);
-            if outcome == Some(StepOutcome::Unknown) && !matches!(change, Change::Restart(_)) {
+            let origin = proposal.origin(changes, &id);
+            let is_restart = matches!(origin, Some((_, Change::Restart(_))));
+            if outcome == Some(StepOutcome::Unknown) && !is_restart {
                 let scale = match self.catalog.app(&id).is_some_and(|stored| runs(stored)) {
                     true => String::new(),
                     false => format!("`tepui scale {id} 1` and "),
@@ -76,8 +76,7 @@ impl Services {
                 );
                 return Err(Error::invalid("/", message));
             }
-            let run_order = Some(proposal.version);
-            renewals.insert(id, Renewal { run_order });
+            renewals.entry(id).or_default().run_order = Some(proposal.version);
         }
         Ok(renewals)
     }
@@ -95,12 +94,14 @@ impl Services {
 
     /// A step runs if the request changes it or an app that awaits it, restarts it, or submits it
     /// again after it has failed.
-    fn steps_to_run(&self, change: &Change, proposal: &Proposal) -> BTreeSet<PathId> {
+    fn steps_to_run(&self, changes: &[Change], proposal: &Proposal) -> BTreeSet<PathId> {
         let mut steps = BTreeSet::new();
-        if let Change::Restart(id) = change {
-            steps.insert(id.clone());
+        for change in changes {
+            if let Change::Restart(id) = change {
+                steps.insert(id.clone());
+            }
         }
-        for id in submitted(change) {
+        for id in changes.iter().flat_map(submitted) {
             let Some(after) = self.definition_after(id, proposal) else {
                 continue;
             };
@@ -121,12 +122,13 @@ impl Services {
     /// deployment includes them, so that it waits for them.
     fn missing_dependencies(
         &self,
-        change: &Change,
+        changes: &[Change],
         steps: &BTreeSet<PathId>,
         proposal: &Proposal,
     ) -> BTreeSet<PathId> {
-        let submitted = submitted(change)
-            .into_iter()
+        let submitted = changes
+            .iter()
+            .flat_map(submitted)
             .filter_map(|id| self.definition_after(id, proposal));
         let changed = submitted.filter(|after| {
             after.last_config_change_at == proposal.version && after.app.instances > 0
@@ -163,7 +165,10 @@ fn runs(definition: &Definition) -> bool {
     definition.app.is_step() && definition.app.instances > 0
 }
 
-fn is_revert(change: &Change, app: &PathId) -> bool {
+fn is_revert(changes: &[Change], proposal: &Proposal, app: &PathId) -> bool {
+    let Some((_, change)) = proposal.origin(changes, app) else {
+        return false;
+    };
     match change {
         Change::RevertGroup(group, _) => group.contains(app),
         Change::Apps { apps, .. } => {
@@ -188,11 +193,11 @@ fn submitted(change: &Change) -> Vec<&PathId> {
 }
 
 /// Warns that a return to an earlier version leaves the work of its steps in place.
-pub(super) fn hints(change: &Change, proposal: &Proposal) -> Vec<String> {
-    let is_rollback = matches!(change, Change::Rollback(_) | Change::AutoRevert(_));
+pub(super) fn hints(changes: &[Change], proposal: &Proposal) -> Vec<String> {
+    let is_rollback = matches!(changes, [Change::Rollback(_) | Change::AutoRevert(_)]);
     let mut steps = BTreeSet::new();
     for app in &proposal.apps {
-        if is_rollback || is_revert(change, &app.id) {
+        if is_rollback || is_revert(changes, proposal, &app.id) {
             steps.extend(
                 app.before
                     .iter()

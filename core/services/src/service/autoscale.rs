@@ -116,6 +116,16 @@ impl Sum {
     }
 }
 
+/// The rules under which an autoscaled number outlives a new version. `None` if the app was or is
+/// suspended, or does not autoscale: it then gets the number in its definition.
+fn carried_rules(before: &Definition, after: &Definition) -> Option<Autoscale> {
+    if before.app.instances > 0 && after.app.instances > 0 {
+        after.app.autoscale
+    } else {
+        None
+    }
+}
+
 impl Service {
     /// Returns how many instances the app should have now: the number that autoscaling chose, or
     /// else the number in its active definition.
@@ -146,35 +156,46 @@ impl Service {
     /// Without this, a deployment would shrink a busy app to the number in its definition.
     pub(super) fn adapt_autoscaling(&mut self, before: Option<&Definition>) {
         self.metrics.load = None;
-        let rules = self.autoscale();
-        let (before, after, rules) = match (before, self.active.as_deref(), rules) {
-            (Some(before), Some(after), Some(rules)) if before.app.instances > 0 => {
-                (before, after, rules)
-            }
-            // The app is new, was suspended or does not autoscale: use the definition's number.
-            _ => {
-                self.scaled = None;
-                self.metrics.reporters.clear();
-                return;
-            }
+        let (Some(before), Some(after)) = (before, self.active.as_deref()) else {
+            self.scaled = None;
+            self.metrics.reporters.clear();
+            return;
         };
         // Labels select the load balancers of an app, so different ones may report from now on.
-        if before.app.labels != after.app.labels {
+        if carried_rules(before, after).is_none() || before.app.labels != after.app.labels {
             self.metrics.reporters.clear();
         }
+        self.scaled = self.scaled_in(before, after);
+    }
+
+    /// The number that autoscaling keeps when `after` replaces the active version `before`.
+    fn scaled_in(&self, before: &Definition, after: &Definition) -> Option<u32> {
+        let rules = carried_rules(before, after)?;
         if before.app.instances != after.app.instances {
             // No measurement supports scaling down yet, so keep the higher number.
             let current = self.scaled.unwrap_or(before.app.instances);
-            self.scaled = Some(rules.bounded(current.max(after.app.instances)));
-            return;
+            return Some(rules.bounded(current.max(after.app.instances)));
         }
         // A new version wakes a sleeping app, so that the deployment shows whether the version
         // works. `adopts` is true if the tasks of `before` can keep running under `after`.
         let may_sleep = rules.min == 0 && after.adopts(before);
-        self.scaled = self.scaled.map(|count| match count {
+        self.scaled.map(|count| match count {
             0 if may_sleep => 0,
             count => rules.bounded(count),
-        });
+        })
+    }
+
+    /// Like [`Self::wanted`], but with the instances that have completed.
+    pub fn instances(&self) -> u32 {
+        let defined = self.active.as_ref().map_or(0, |one| one.app.instances);
+        self.scaled.unwrap_or(defined)
+    }
+
+    /// What [`Self::instances`] would be if `after` were activated now.
+    pub fn instances_in(&self, after: &Definition) -> u32 {
+        let before = self.active.as_deref();
+        let scaled = before.and_then(|before| self.scaled_in(before, after));
+        scaled.unwrap_or(after.app.instances)
     }
 
     /// Resets an autoscaled app to the number of instances in its definition.

@@ -174,13 +174,17 @@ impl Service {
     /// How many canaries must be ready before the promotion; 0 if no promotion is pending.
     pub fn canaries(&self) -> usize {
         match &self.rollout_tracker {
-            Some(rollout) => self.wanted().min(rollout.plan.rules.canaries as usize),
+            Some(rollout) => self.canaries_in(&rollout.plan),
             None => 0,
         }
     }
 
+    pub fn canaries_in(&self, plan: &RolloutPlan) -> usize {
+        self.wanted().min(plan.rules.canaries as usize)
+    }
+
     /// The number of ready tasks that are up to date and need not move.
-    pub(super) fn new_ready_count(&self) -> usize {
+    pub fn new_ready_count(&self) -> usize {
         self.tasks
             .count(|class| is_new(class) && class.condition == Condition::Ready)
     }

@@ -116,9 +116,11 @@ impl From<tepui_services::Error> for Error {
             | Rejected::NoTask(_)
             | Rejected::NoVolume(_)
             | Rejected::NoDeployment(_) => Error::not_found(message),
-            Rejected::AppExists(_) | Rejected::GroupExists(_) => {
-                Error::new(StatusCode::CONFLICT, message)
-            }
+            Rejected::Key(_) => Error::invalid_at("/key", message),
+            Rejected::AppExists(_)
+            | Rejected::GroupExists(_)
+            | Rejected::Stale(_)
+            | Rejected::Outdated(..) => Error::new(StatusCode::CONFLICT, message),
             Rejected::Locked(ids) => {
                 let ids: Vec<Value> = ids.iter().map(|id| json!({ "id": id.as_str() })).collect();
                 Error {
@@ -138,7 +140,7 @@ impl From<tepui_services::Error> for Error {
                 let body = json!({ "message": message, "reason": reason });
                 Error { status, body }
             }
-            Rejected::TooManyDeployments(_) | Rejected::Forbidden(_) => {
+            Rejected::TooManyDeployments(_) | Rejected::Forbidden(_) | Rejected::Denied(_) => {
                 Error::new(StatusCode::FORBIDDEN, message)
             }
         }

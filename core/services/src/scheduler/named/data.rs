@@ -103,17 +103,17 @@ impl Services {
     /// Describes what a valid change does to data, before it is applied.
     pub(in crate::scheduler) fn data_changes(
         &self,
-        change: &Change,
+        changes: &[Change],
         proposal: &Proposal,
         may_start_empty: &BTreeSet<PathId>,
     ) -> DataChanges {
         let mut survey = Survey::default();
         // The app or the volume is created again for the data that the user has named.
-        if matches!(change, Change::Attach { .. }) {
+        if matches!(changes, [Change::Attach { .. }]) {
             return DataChanges::default();
         }
         for app in &proposal.apps {
-            self.survey_own_volumes(change, app, &mut survey);
+            self.survey_own_volumes(changes, app, &mut survey);
         }
         if proposal.concerns_named_volumes() {
             self.survey_named_volumes(proposal, &mut survey);
@@ -152,7 +152,7 @@ impl Services {
         matches!(hold, Some(DataHold::Disputed { .. }))
     }
 
-    fn survey_own_volumes(&self, change: &Change, app: &AppDifference, survey: &mut Survey) {
+    fn survey_own_volumes(&self, changes: &[Change], app: &AppDifference, survey: &mut Survey) {
         let before = app.before.as_ref().map(|one| &*one.app);
         let after = app.after.as_ref().map(|one| &*one.app);
         if let Some(before) = before.filter(|before| before.is_resident()) {
@@ -170,7 +170,7 @@ impl Services {
         let Some(after) = after.filter(|after| after.is_resident()) else {
             return;
         };
-        let undone = self.deployments.undone_by(change);
+        let undone = self.deployments.undone_by(changes);
         let returns = undone.is_some_and(|plan| self.volumes.has_kept_since(&app.id, plan.version));
         let added = own_paths(
             after,

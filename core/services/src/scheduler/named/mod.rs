@@ -87,14 +87,14 @@ impl Services {
     /// Applies the named volumes of a change that the catalog has committed.
     pub(super) fn define_volumes(
         &mut self,
-        change: &Change,
+        changes: &[Change],
         proposal: &Proposal,
         turn: &mut Turn<'_>,
     ) {
         for volume in &proposal.volumes {
             self.activate_volume(&volume.id, volume.after.clone(), turn);
             // A user who attaches a volume has chosen which data returns.
-            if volume.before.is_none() && !matches!(change, Change::Attach { .. }) {
+            if volume.before.is_none() && !matches!(changes, [Change::Attach { .. }]) {
                 self.tell_volumes(ToVolumes::Defined(&volume.id), turn);
             }
         }

@@ -178,7 +178,7 @@ fn defining_and_mounting_need_permissions() {
     let affected = |change: Change| {
         let all = cluster
             .services()
-            .affected(&change, false, cluster.host.bench.now);
+            .affected(&Intent::of(change, false), cluster.host.bench.now);
         let describe = |one: Affected| match one {
             Affected::Volume(name) => format!("volume {name}"),
             Affected::App { id, outlines, .. } => format!("app {id} {}", outlines.len()),
@@ -279,7 +279,7 @@ fn removing_a_volume_does_not_unlock_its_backups() {
     let needs_permission = |data: &GroupVolume| {
         let affected = cluster
             .services()
-            .affected(&with(data), false, cluster.host.bench.now);
+            .affected(&Intent::of(with(data), false), cluster.host.bench.now);
         affected
             .unwrap()
             .iter()

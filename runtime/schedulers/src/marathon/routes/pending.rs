@@ -12,7 +12,7 @@ use std::sync::Arc;
 use tepui_core::access::Rights;
 use tepui_core::time::Now;
 use tepui_formats::marathon::read::AppUpdate;
-use tepui_services::{AppChange, Change, Error, Mode, PathId, Request, Services};
+use tepui_services::{AppChange, Change, Error, Intent, Mode, PathId, Request, Services};
 
 /// A change that a client has requested: either a complete `Change`, or the app updates from a
 /// `PUT` or `PATCH` request.
@@ -79,7 +79,7 @@ impl PendingRequest {
         } = self;
         let change = change.resolve(services, hints);
         if let Some(guard) = &guard {
-            for affected in services.affected(&change, force, now)? {
+            for affected in services.affected(&Intent::of(change.clone(), force), now)? {
                 guard.check(&affected).map_err(Error::Forbidden)?;
             }
         }

@@ -110,7 +110,10 @@ fn tasks_get_their_definition(bench: &mut Bench) -> Checked {
 
 /// The task specifications that the permission check receives for the app.
 fn outlines(bench: &Bench, app: &App) -> Checked<Vec<TaskSpec>> {
-    let affected = bench.services.affected(&put(&[app]), false, bench.clock());
+    let affected = bench.services.affected(
+        &tepui_services::Intent::of(put(&[app]), false),
+        bench.clock(),
+    );
     let mut all = Vec::new();
     for one in affected.map_err(|why| format!("the app is refused: {why:?}"))? {
         if let Affected::App { outlines, .. } = one {

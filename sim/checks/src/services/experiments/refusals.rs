@@ -378,7 +378,10 @@ fn guards_see_all_that_a_change_affects(bench: &mut Bench) -> Checked {
 /// Whether a change is permitted for a caller who may change the apps in `/shop`, but not run tasks
 /// as root.
 fn is_permitted(bench: &Bench, change: &Change, force: bool) -> Checked<bool> {
-    let affected = bench.services.affected(change, force, bench.clock());
+    let affected = bench.services.affected(
+        &tepui_services::Intent::of(change.clone(), force),
+        bench.clock(),
+    );
     let affected = affected.map_err(|why| format!("the change is refused: {why:?}"))?;
     Ok(affected.iter().all(|one| match one {
         Affected::Roles => false,

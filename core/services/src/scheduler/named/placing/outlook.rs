@@ -1,7 +1,7 @@
 //! Describes the choice of agents for named volumes to [predictions](crate::placement).
 
 use crate::Writes;
-use crate::api::{Change, Error};
+use crate::api::{Change, Error, Intent};
 use crate::definition::{Definition, PathId};
 use crate::placement::VolumeDemand;
 use crate::scheduler::{Services, Turn};
@@ -25,8 +25,10 @@ impl Services {
         let mut after = self.clone();
         let step = &mut Writes::default();
         let turn = &mut Turn { now, step };
-        let unconfirmed = after.change(change, true, true, turn)?.data.unconfirmed;
-        let changed = after.change_as(&Rights::all(), change, true, false, &unconfirmed, turn)?;
+        let mut intent = Intent::of(change.clone(), true);
+        let (planned, _) = after.prepare(&intent, &Rights::all(), now)?;
+        intent.start_empty = planned.data.unconfirmed;
+        let changed = after.change(&intent, turn)?;
         for volume in &changed.volumes {
             after.converge_volume(&volume.id, turn);
         }

@@ -1,0 +1,177 @@
+//! Checks a caller's permissions for an intent.
+//!
+//! The users, privileges, host paths and secrets of new tasks are left to the driver, because only
+//! the runtime can read them from Mesos' messages. See [`Services::affected`].
+
+use super::Services;
+use crate::api::{Affected, Change, Command, Denial, DeploymentId, Error, Intent, Selection};
+use crate::definition::PathId;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec;
+use alloc::vec::Vec;
+use tepui_core::access::{Action, Launch, Object, Rights};
+use tepui_workload::TaskSpec;
+
+/// Fails with `denial` unless `rights` allow its action on its object.
+fn require(rights: &Rights, denial: Denial) -> Result<(), Error> {
+    if rights.allows(denial.action(), &Object::app(&denial.object())) {
+        Ok(())
+    } else {
+        Err(Error::Denied(denial))
+    }
+}
+
+/// Checks an app that the caller has not named, and must not learn about from the refusal.
+fn require_unnamed(rights: &Rights, id: &PathId) -> Result<(), Error> {
+    if !rights.allows(Action::ViewApps, &Object::app(&id.guarded_name())) {
+        return Err(Error::Denied(Denial::Hidden(id.clone())));
+    }
+    require(rights, Denial::Update(id.clone()))
+}
+
+/// The host names in `labels`, each with the secret of its certificate. Unlike
+/// `balancer_labels::PortLabels`, this includes ports with invalid labels, whose previous labels
+/// may still be served.
+fn hosts(labels: &BTreeMap<String, String>) -> impl Iterator<Item = (String, Option<&str>)> {
+    let lists = labels.iter().filter_map(|(key, names)| {
+        let index = key.strip_prefix("HAPROXY_")?.strip_suffix("_VHOST")?;
+        let secret = labels.get(&format!("HAPROXY_{index}_TLS_SECRET"));
+        let secret = secret.map(|name| name.trim_prefix('/'));
+        Some((names, secret))
+    });
+    lists.flat_map(|(names, secret)| {
+        let names = names.split([',', ' ']).filter(|name| !name.is_empty());
+        names.map(move |name| (name.to_lowercase(), secret))
+    })
+}
+
+impl Services {
+    /// Checks the ids in an intent. This runs first, so that no other error can reveal anything
+    /// about other teams' apps.
+    pub(super) fn permit_named(&self, intent: &Intent, rights: &Rights) -> Result<(), Error> {
+        for change in &intent.changes {
+            self.permit_change(change, rights)?;
+        }
+        for id in intent.based_on.keys() {
+            require(rights, Denial::View(id.clone()))?;
+        }
+        match &intent.command {
+            None => Ok(()),
+            Some(Command::Control(id, _) | Command::Cancel(id)) => {
+                self.permit_deployment(id, rights)
+            }
+            Some(Command::ResetDelay(id)) => require(rights, Denial::Kill(id.clone())),
+        }
+    }
+
+    fn permit_change(&self, change: &Change, rights: &Rights) -> Result<(), Error> {
+        let update = |id: &PathId| require(rights, Denial::Update(id.clone()));
+        match change {
+            Change::Apps { apps, .. } => apps.iter().try_for_each(|(id, _)| update(id)),
+            Change::DeleteApp(id)
+            | Change::Restart(id)
+            | Change::KillAndScale(Selection::Task(id, _) | Selection::App { id, .. }) => {
+                update(id)
+            }
+            Change::KillAndScale(Selection::Tasks(ids)) => {
+                // An id in any other format matches no task, so there is nothing to check.
+                let mut apps = ids.iter().filter_map(PathId::of_task);
+                apps.try_for_each(|id| update(&id))
+            }
+            Change::Group { group, .. } => require(rights, Denial::UpdateGroup(group.id.clone())),
+            Change::ScaleGroup(id, _) | Change::RevertGroup(id, _) | Change::DeleteGroup(id) => {
+                require(rights, Denial::UpdateGroup(id.clone()))
+            }
+            Change::Rollback(id) | Change::AutoRevert(id) => self.permit_deployment(id, rights),
+            Change::Attach { volumes, replace } => {
+                // The same holds for the key of a volume.
+                let keys = volumes.iter().chain(replace);
+                let mut owners = keys.filter_map(|key| PathId::of_volume(key));
+                owners.try_for_each(|id| require(rights, Denial::ManageData(id)))
+            }
+        }
+    }
+
+    fn permit_deployment(&self, id: &DeploymentId, rights: &Rights) -> Result<(), Error> {
+        let plan = self.deployments.plan(id)?;
+        let mut apps = plan.apps.iter();
+        apps.try_for_each(|app| require_unnamed(rights, &app.id))
+    }
+
+    /// Checks the permission for one thing that a change or a procedure affects, apart from what
+    /// its new tasks use.
+    ///
+    /// # Errors
+    /// [`Error::Denied`].
+    pub fn permit(&self, affected: &Affected, rights: &Rights) -> Result<(), Error> {
+        match affected {
+            Affected::App {
+                id,
+                outlines,
+                certificates,
+            } => {
+                require_unnamed(rights, id)?;
+                for outline in outlines {
+                    self.permit_host_names(id, outline, rights)?;
+                }
+                // Load balancers do not check whether an app's author may use a certificate.
+                for secret in certificates {
+                    let launch = Launch {
+                        secrets: vec![secret.clone()],
+                        ..Launch::default()
+                    };
+                    if rights.may_launch(&launch).is_err() {
+                        return Err(Error::Denied(Denial::Secret(id.clone(), secret.clone())));
+                    }
+                }
+                Ok(())
+            }
+            Affected::Volume(name) if rights.may_mount(name) => Ok(()),
+            Affected::Volume(name) => Err(Error::Denied(Denial::Volume(name.clone()))),
+            Affected::Data { id, effect } => {
+                require(rights, Denial::Data(id.clone(), String::from(*effect)))
+            }
+            Affected::Roles => require(rights, Denial::Roles),
+        }
+    }
+
+    /// Prevents a team from supplying its own certificate for another team's host name. A running
+    /// load balancer keeps the first certificate that it saw for each name, but a newly started one
+    /// cannot tell which came first.
+    fn permit_host_names(&self, id: &PathId, new: &TaskSpec, rights: &Rights) -> Result<(), Error> {
+        let labels = new.labels.iter().cloned();
+        let labels = BTreeMap::from_iter(labels.filter_map(|one| Some((one.key, one.value?))));
+        // Two ports may use different secrets for the same host name.
+        let mut secrets: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+        for (host, secret) in hosts(&labels) {
+            if let Some(secret) = secret {
+                secrets.entry(host).or_default().push(secret);
+            }
+        }
+        // Skip the host names for which this app already has a certificate. Otherwise another team
+        // could block updates of this app by claiming the same name later.
+        if let Some(stored) = self.stored_app(id) {
+            for (host, _) in hosts(&stored.labels).filter(|(_, secret)| secret.is_some()) {
+                secrets.remove(&host);
+            }
+        }
+        // Only a new claim is worth a look at all apps.
+        if secrets.is_empty() {
+            return Ok(());
+        }
+        for other in self.catalog.apps(&PathId::root()) {
+            if rights.allows(Action::UpdateApps, &Object::app(other.app.id.as_str())) {
+                continue;
+            }
+            for (host, secret) in hosts(&other.app.labels) {
+                let mut own = secrets.get(&host).into_iter().flatten();
+                if own.any(|own| Some(*own) != secret) {
+                    return Err(Error::Denied(Denial::Certificate(id.clone(), host)));
+                }
+            }
+        }
+        Ok(())
+    }
+}
