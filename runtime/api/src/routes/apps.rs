@@ -7,11 +7,9 @@ use crate::log::{Cursor, Log, Reader, Tasks};
 use crate::model::Task;
 use crate::query::start;
 use crate::rights::{Object, Verb};
-use crate::schedulers::named_volumes;
-use crate::schedulers::volumes::{Volumes, persistent};
 use crate::schedulers::{
-    self, Api, AppDetail, AppsWithAlerts, Connection, Deployment, GroupDetail, ListedDefinition,
-    Notices, Rows, Scheduler, Wanted, absolute, apps_with_alerts, routing,
+    self, Api, AppDetail, AppsWithAlerts, Connection, Deployment, Extras, GroupDetail,
+    ListedDefinition, Notices, Rows, Scheduler, Wanted, absolute,
 };
 use serde::Serialize;
 use tepui_usage_history::{AppUsage, Range};
@@ -36,25 +34,18 @@ pub enum OneApp {
 
 pub fn list(context: &Context<'_>) -> Result<AppList, Stop> {
     let to = &mut Connection::selected(context, Api::Marathon)?;
+    let wanted = Wanted::of(&context.parameters);
     if context.parameters.get("definitions") == "true" {
-        let wanted = Wanted::of(&context.parameters);
-        let rows = schedulers::definitions(to, Api::Marathon, &wanted)?;
-        return Ok(AppList::Definitions(rows));
+        return schedulers::definitions::of_apps(to, &wanted).map(AppList::Definitions);
     }
-    rows(context, to).map(AppList::Apps)
-}
-
-/// The apps that match the request's filter.
-pub fn rows(context: &Context<'_>, to: &mut Connection<'_>) -> Result<AppsWithAlerts, Stop> {
-    let mut list = apps_with_alerts(to, &Wanted::of(&context.parameters))?;
-    if context.parameters.get("balancers") == "true" {
-        list.balancers = routing::count_balancers(to)?;
-    }
-    if context.parameters.get("volumes") == "true" {
-        let part = Wanted::of(&context.parameters).name;
-        list.named_volumes = named_volumes::matching(to, part).map_err(Stop::Calls)?;
-    }
-    Ok(list)
+    let extras = Extras {
+        balancers: context.parameters.get("balancers") == "true",
+        volumes: context.parameters.get("volumes") == "true",
+        operations: false,
+    };
+    let mut found = schedulers::apps(to, &wanted, extras)?;
+    found.add_named_volumes(wanted.name);
+    Ok(AppList::Apps(found.list))
 }
 
 pub fn one(context: &Context<'_>) -> Result<OneApp, Stop> {
@@ -62,24 +53,9 @@ pub fn one(context: &Context<'_>) -> Result<OneApp, Stop> {
     if context.parameters.get("notices") == "true" {
         return schedulers::notices(to, context.name(0)).map(OneApp::Notices);
     }
-    let mut view = schedulers::app(to, context.name(0))?;
-    if context.parameters.get("changes") == "true" {
-        complete(to, &mut view)?;
-    }
+    let is_complete = context.parameters.get("changes") == "true";
+    let view = schedulers::detail(to, context.name(0), is_complete)?;
     Ok(OneApp::Detail(Box::new(view)))
-}
-
-/// Adds what needs further calls: the changes in each version, the URLs and the volumes.
-pub fn complete(to: &mut Connection<'_>, view: &mut AppDetail) -> Result<(), Stop> {
-    schedulers::describe_versions(to, view)?;
-    routing::add_urls(to, view)?;
-    let mounted = named_volumes::mounted_by(&view.definition);
-    if !mounted.is_empty() || !persistent(&view.definition).is_empty() {
-        let mut all = Volumes::read(to)?;
-        view.named_volumes = all.take_named(&|name| mounted.contains(name));
-        view.volumes = all.of_app(&view.app.id);
-    }
-    Ok(())
 }
 
 pub fn group(context: &Context<'_>) -> Result<GroupDetail, Stop> {
@@ -99,11 +75,7 @@ pub fn usage(context: &Context<'_>) -> Result<AppUsage, Stop> {
     let Ok(mut to) = Connection::selected(context, Api::Marathon) else {
         return Err(schedulers::apps::unknown(id).into());
     };
-    schedulers::usage::usage(&mut to, id, range)?.ok_or_else(|| {
-        let text = format!("There is no usage of the app {}.", absolute(id));
-        let next = "Check that the app exists.";
-        Refusal::NotFound(text, next.to_string()).into()
-    })
+    schedulers::usage::usage(&mut to, id, range)
 }
 
 pub fn deployments(context: &Context<'_>) -> Result<Rows<Deployment>, Stop> {

@@ -1,6 +1,7 @@
 //! Sample clusters for tests and previews. The same size always gives the same cluster.
 
 mod agents;
+mod apps;
 mod hostile;
 mod named_volumes;
 mod operations;
@@ -11,8 +12,9 @@ mod random;
 mod schedulers;
 mod tasks;
 
+pub use apps::edit_app;
 pub use named_volumes::with_named_volumes;
-pub use protocol::{answer, asked, ok, ordered, refused};
+pub use protocol::{answer, asked, edit, ok, ordered, refused};
 pub use schedulers::{recall, reply};
 
 use crate::model::{About, Cluster};

@@ -28,6 +28,16 @@ pub fn answer<Q: Question>(
     })
 }
 
+/// Changes the answer in `reply`, if `call` carries a `Q` that has succeeded.
+pub fn edit<Q: Question>(call: &Call, reply: &mut Reply, edit: impl FnOnce(Q, &mut Q::Answer)) {
+    if let Some(question) = asked::<Q>(call)
+        && let Ok(mut answer) = reply.read()
+    {
+        edit(question, &mut answer);
+        *reply = ok(&answer);
+    }
+}
+
 /// The order that `call` plans or applies. [`Call::applies`] tells which.
 #[must_use]
 pub fn ordered(call: &Call) -> Option<Order> {

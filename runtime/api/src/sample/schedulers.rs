@@ -14,6 +14,7 @@ const WHY: &str = "No agent has 2 CPUs free: 24 of 24 have too few.";
 /// Each part responds to the questions and orders of one noun, and returns `None` for other calls.
 const PARTS: &[fn(&Call) -> Option<Reply>] = &[
     // One line for each noun.
+    super::apps::reply,
 ];
 
 /// Responds as a scheduler with the apps `/shop/web` and `/shop/search` (which is being deployed),

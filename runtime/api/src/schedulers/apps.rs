@@ -1,13 +1,12 @@
-//! Apps and their deployments, from Marathon's API.
+//! The views of apps and their instances.
 
 use super::connection::unreadable;
-use super::definitions::definition;
-use super::deployments::{DEPLOYMENTS, Deployment};
+use super::deployments::Deployment;
 use super::named_volumes::NamedVolume;
 use super::report::report;
-use super::{AppsWithAlerts, DataWarning, RoutingAlert, VolumeAlert};
-use super::{Autoscale, Container, FailedDeployment, Rollout, Volume, pods, routing};
-use super::{Call, Connection, Reply, Rows, Scheduler, Stop, Wanted, counted, with_query};
+use super::{Autoscale, Container, FailedDeployment, Rollout, Volume};
+use super::{DataWarning, RoutingAlert, VolumeAlert};
+use super::{Reply, Scheduler, Stop, counted};
 use crate::answer::Refusal;
 use crate::faults::Severity;
 use crate::link::encoded;
@@ -16,22 +15,23 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
+pub(crate) use super::definitions::definition_at;
+
 /// The maximum number of instances in an app's detail view. Instances with problems are listed
 /// first.
 const INSTANCES_MAX: usize = 100;
 
 /// The maximum number of versions in an app's detail view.
-const LISTED_MAX: usize = 50;
+const VERSIONS_MAX: usize = 50;
 
-/// The maximum number of alerts read from a response.
-const ALERTS_MAX: usize = 1_000;
+/// The maximum number of an app's own volumes, and of its named ones, in its detail view.
+const VOLUMES_MAX: usize = 100;
+
+/// The maximum number of addresses that are listed for one app.
+pub(super) const URLS_MAX: usize = 20;
 
 /// The maximum number of ports, and of containers, listed for one instance.
 const ENDPOINTS_MAX: usize = 8;
-
-/// The maximum number of unresponsive agents listed in a request to the scheduler. Instances on
-/// other agents are shown as the scheduler last saw them.
-const SILENT_AGENTS_MAX: usize = 400;
 
 /// An app as it appears in a scheduler's list of apps.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -355,7 +355,7 @@ pub struct Failure {
 }
 
 /// Everything about one app.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct AppDetail {
     pub scheduler: Scheduler,
@@ -392,6 +392,26 @@ pub struct AppDetail {
     pub urls: Vec<String>,
 }
 
+impl AppDetail {
+    /// Limits every list. A scheduler does so before it answers, and a master does it again.
+    pub fn bound(&mut self) {
+        let is_well = |one: &Instance| one.note().is_empty() && one.state == "TASK_RUNNING";
+        self.instances.sort_by_key(is_well);
+        self.instances.truncate(INSTANCES_MAX);
+        for one in &mut self.instances {
+            one.service.endpoints.truncate(ENDPOINTS_MAX);
+            one.service.containers.truncate(ENDPOINTS_MAX);
+        }
+        self.deployment.iter_mut().for_each(Deployment::bound);
+        self.versions.truncate(VERSIONS_MAX);
+        self.never_served.truncate(VERSIONS_MAX);
+        self.changes.truncate(VERSIONS_MAX);
+        self.volumes.truncate(VOLUMES_MAX);
+        self.named_volumes.truncate(VOLUMES_MAX);
+        self.urls.truncate(URLS_MAX);
+    }
+}
+
 /// An app's id with its leading slash.
 pub(crate) fn absolute(id: &str) -> String {
     format!("/{}", id.trim_matches('/'))
@@ -426,19 +446,10 @@ pub(crate) fn blame_id(id: &str, stop: Stop) -> Stop {
     }
 }
 
-/// The query parameter that makes the scheduler report instances on unresponsive agents as unknown.
-/// It is needed because the master notifies the scheduler only once an agent is marked unreachable.
-pub(super) fn silent_agents(to: &Connection<'_>) -> String {
-    let silent = to.cluster().silent_agents().take(SILENT_AGENTS_MAX);
-    let ids: Vec<&str> = silent.map(|agent| &*agent.id).collect();
-    ids.join(",")
-}
-
 report! {
     /// The key `tepui` of a list of apps. All but `counts` concern all apps, not only those listed,
     /// and are written only if the request filters by status.
-    #[derive(Debug, Default, Deserialize)]
-    #[serde(default)]
+    #[derive(Debug, Default, Serialize, Deserialize)]
     pub struct AppsReport {
         /// The number of apps with each status.
         pub counts: BTreeMap<String, u32> => "counts",
@@ -450,48 +461,6 @@ report! {
         pub data_notes: Option<Vec<DataWarning>> => "dataNotes" if some,
         pub routing_alerts: Option<Vec<RoutingAlert>> => "routingAlerts" if some,
     }
-}
-
-fn at_most<T>(count: usize, items: Option<Vec<T>>) -> Vec<T> {
-    let mut items = items.unwrap_or_default();
-    items.truncate(count);
-    items
-}
-
-pub(crate) fn apps_with_alerts(
-    to: &mut Connection<'_>,
-    wanted: &Wanted<'_>,
-) -> Result<AppsWithAlerts, Stop> {
-    #[derive(Deserialize)]
-    struct Listed {
-        apps: Vec<App>,
-        #[serde(default)]
-        tepui: AppsReport,
-    }
-    let query = [
-        ("id", wanted.name),
-        ("status", wanted.status),
-        ("label", wanted.label),
-        ("offset", &wanted.offset.to_string()),
-        ("limit", &wanted.limit.to_string()),
-        ("silentAgents", &silent_agents(to)),
-    ];
-    let [reply] = to.ask([Call::get(with_query("/v2/apps?embed=tepui", &query))])?;
-    let Listed { apps, tepui } = reply.read()?;
-    Ok(AppsWithAlerts {
-        rows: Rows {
-            counts: tepui.counts,
-            hints: at_most(LISTED_MAX, tepui.hints),
-            failing: tepui.failing.filter(|ids| ids.len() <= super::ROWS_MAX),
-            ..wanted.rows(to.scheduler(), apps, reply.total.unwrap_or(0))
-        },
-        volume_alerts: at_most(ALERTS_MAX, tepui.volume_alerts),
-        data_warnings: at_most(ALERTS_MAX, tepui.data_warnings),
-        data_notes: at_most(ALERTS_MAX, tepui.data_notes),
-        routing_alerts: at_most(ALERTS_MAX, tepui.routing_alerts),
-        balancers: None,
-        named_volumes: Vec::new(),
-    })
 }
 
 /// Parses the scheduler's response for one app. Returns `None` if the app does not exist.
@@ -507,142 +476,4 @@ pub(crate) fn found(reply: &Reply) -> Result<Option<Value>, Refusal> {
 pub(crate) fn unknown(id: &str) -> Refusal {
     let next = "See the list of apps.".to_string();
     Refusal::NotFound(format!("There is no app {}.", absolute(id)), next)
-}
-
-/// The fields that only the response for a single app contains, unlike lists of apps.
-#[derive(Deserialize)]
-struct Own {
-    tasks: Vec<Instance>,
-    #[serde(rename = "lastTaskFailure")]
-    last_failure: Option<Failure>,
-}
-
-pub fn app(to: &mut Connection<'_>, id: &str) -> Result<AppDetail, Stop> {
-    let path = path("apps", id);
-    let silent = silent_agents(to);
-    let query = [("embed", "tepui"), ("silentAgents", &silent)];
-    let [own, versions, running] = to.ask([
-        Call::get(with_query(&path, &query)),
-        Call::get(format!("{path}/versions?embed=tepui")),
-        Call::get(DEPLOYMENTS.to_string()),
-    ])?;
-    let json = found(own)?.ok_or_else(|| unknown(id))?;
-    let app = App::deserialize(&json).map_err(|_| unreadable())?;
-    let mut own = Own::deserialize(&json).map_err(|_| unreadable())?;
-    let instance_count = own.tasks.len();
-    own.tasks
-        .sort_by_key(|one| one.note().is_empty() && one.state == "TASK_RUNNING");
-    own.tasks.truncate(INSTANCES_MAX);
-    for one in &mut own.tasks {
-        one.service.endpoints.truncate(ENDPOINTS_MAX);
-        one.service.containers.truncate(ENDPOINTS_MAX);
-    }
-    let mut running = running.read::<Vec<Deployment>>()?.into_iter();
-    let (versions, history) = newest(versions)?;
-    let definition = definition(json);
-    Ok(AppDetail {
-        scheduler: to.scheduler().clone(),
-        instances: own.tasks,
-        instance_count,
-        last_failure: own.last_failure,
-        deployment: running
-            .find(|one| one.apps.contains(&app.id))
-            .map(Deployment::shown),
-        versions,
-        never_served: history.never_served,
-        rollback_to: history.rollback_to,
-        changes: Vec::new(),
-        volumes: Vec::new(),
-        named_volumes: Vec::new(),
-        network_name: routing::network_name(&app.id, &definition),
-        urls: Vec::new(),
-        definition,
-        app,
-    })
-}
-
-/// Fetches the app's definition at `version`, or its current definition if `version` is empty.
-pub(crate) fn definition_at(
-    to: &mut Connection<'_>,
-    id: &str,
-    version: &str,
-) -> Result<Value, Stop> {
-    if super::is_short_version(version) {
-        let version = super::versions::find_version(to, id, version)?;
-        return definition_at(to, id, &version);
-    }
-    if !version.is_empty() {
-        let [app, pod] = to.ask([false, true].map(|is_pod| pods::version(id, version, is_pod)))?;
-        return match if pod.is_success() { pod } else { app }.read() {
-            Ok(value) => Ok(definition(value)),
-            Err(refusal) => Err(blame_id(version, refusal.into())),
-        };
-    }
-    let path = path("apps", id);
-    let [reply] = to.ask([Call::get(format!("{path}?embed=tepui"))])?;
-    Ok(definition(found(reply)?.ok_or_else(|| unknown(id))?))
-}
-
-report! {
-    /// The key `tepui` of the list of an app's versions.
-    #[derive(Debug, Default, Deserialize)]
-    #[serde(default)]
-    pub struct History {
-        /// The versions of which no instance ever became ready.
-        pub never_served: Vec<String> => "neverServed",
-        pub rollback_to: Option<String> => "rollbackTo",
-    }
-}
-
-/// Parses the scheduler's list of an app's versions. Returns the versions, newest first, and a
-/// `History` that says which of them never became ready and which one a rollback would restore.
-fn newest(reply: &Reply) -> Result<(Vec<String>, History), Refusal> {
-    #[derive(Deserialize)]
-    struct Listed {
-        versions: Vec<String>,
-        #[serde(default)]
-        tepui: History,
-    }
-    let listed: Listed = reply.read()?;
-    let mut versions = listed.versions;
-    versions.sort_unstable_by(|a, b| b.cmp(a));
-    versions.truncate(LISTED_MAX);
-    let mut history = listed.tepui;
-    history.never_served.truncate(LISTED_MAX);
-    Ok((versions, history))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Panics if a field has its default value, which means that its key was not found.
-    fn assert_filled(path: &str, value: &Value) {
-        let is_filled = match value {
-            Value::Null => false,
-            Value::Bool(flag) => *flag,
-            Value::Number(number) => number.as_f64() != Some(0.0),
-            Value::String(text) => !text.is_empty() && *text != Moment(0).to_string(),
-            Value::Array(items) => items
-                .first()
-                .inspect(|item| assert_filled(path, item))
-                .is_some(),
-            Value::Object(keys) => {
-                keys.iter()
-                    .for_each(|(key, value)| assert_filled(&format!("{path}.{key}"), value));
-                true
-            }
-        };
-        assert!(is_filled, "{path} was not read");
-    }
-
-    #[test]
-    fn every_field_is_read_from_a_key_that_the_scheduler_writes() {
-        let text = include_str!("../../../schedulers/src/marathon/tests/readers.json");
-        let json: Value = serde_json::from_str(text).unwrap();
-        let app = App::deserialize(&json).unwrap();
-        let own = Own::deserialize(&json).unwrap();
-        let read = serde_json::json!({ "app": app, "tasks": own.tasks, "last": own.last_failure });
-        assert_filled("", &read);
-    }
 }

@@ -1,11 +1,16 @@
-//! Converts the schedulers' responses back to definitions, in the form that users write.
+//! Definitions, in the form that users write.
 
-use super::{Api, Call, Connection, Progress, Rows, Stop, Wanted, pods};
+use super::apps::unknown;
+use super::protocol::Question;
+use super::{Api, Call, Connection, Progress, Rows, Stop, Wanted, absolute, pods};
+use crate::answer::Refusal;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Map, Value};
 use tepui_documents::REDUNDANT_APP_KEYS;
 use tepui_formats::marathon::read::LIFECYCLE_LABEL;
+use tepui_formats::marathon::write::{app, object, pod};
 use tepui_formats::options;
+use tepui_services::Definition;
 
 /// Settings that the scheduler encodes as JSON in a label, unless the request has `embed=tepui`.
 const IN_LABELS: [(&str, &str); 9] = [
@@ -21,7 +26,7 @@ const IN_LABELS: [(&str, &str); 9] = [
 ];
 
 /// An item of a list of apps or jobs that was requested with `definitions=true`.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ListedDefinition {
     #[cfg_attr(test, schemars(with = "crate::openapi::Definition"))]
@@ -30,6 +35,92 @@ pub struct ListedDefinition {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(with = "crate::openapi::SchedulerReport"))]
     pub progress: Option<Value>,
+}
+
+/// Asks for one page of the definitions of the apps that the caller may see.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ListDefinitions {
+    pub offset: usize,
+    pub limit: usize,
+}
+
+impl Question for ListDefinitions {
+    const NAME: &'static str = "definitions";
+    type Answer = ListedDefinitions;
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ListedDefinitions {
+    pub items: Vec<ListedDefinition>,
+    /// The number of definitions on all pages.
+    pub total: usize,
+}
+
+/// Returns the definitions of many apps in one response, for `tepui rehearse`.
+pub(crate) fn of_apps(
+    to: &mut Connection<'_>,
+    wanted: &Wanted<'_>,
+) -> Result<Rows<ListedDefinition>, Stop> {
+    let Wanted { offset, limit, .. } = *wanted;
+    let listed = to.query(&ListDefinitions { offset, limit })?;
+    Ok(wanted.rows(to.scheduler(), listed.items, listed.total))
+}
+
+/// Asks for one version of an app or a pod, as [`written`] returns it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ShowDefinition {
+    pub id: String,
+    /// A version, its short name, or an empty string for the current one.
+    pub version: String,
+}
+
+impl Question for ShowDefinition {
+    const NAME: &'static str = "definition";
+    type Answer = Map<String, Value>;
+}
+
+/// Fetches the app's definition at `version`, or its current definition if `version` is empty.
+pub(crate) fn definition_at(
+    to: &mut Connection<'_>,
+    id: &str,
+    version: &str,
+) -> Result<Value, Stop> {
+    let question = ShowDefinition {
+        id: absolute(id),
+        version: version.into(),
+    };
+    let refusal = match to.query(&question) {
+        Ok(keys) => return Ok(Value::Object(keys)),
+        Err(Stop::Refused(Refusal::NotFound(..))) if version.is_empty() => unknown(id),
+        Err(Stop::Refused(Refusal::NotFound(text, _))) => {
+            let next = "The app's page and `tepui apps ID` list its versions.";
+            Refusal::NotFound(text, next.into())
+        }
+        Err(stop) => return Err(stop),
+    };
+    Err(refusal.into())
+}
+
+/// An app or a pod as a user would write it. An autoscaled one has the number of instances of its
+/// definition, because sending back a current count of 0 would suspend it.
+#[must_use]
+pub fn written(definition: &Definition) -> Value {
+    match definition.app.pod {
+        Some(_) => reduced(&object(|json| pod::shown(json, definition, true))),
+        None => written_as_app(definition, definition.app.instances),
+    }
+}
+
+/// Like [`written`], but with this number of instances, and in the form of an app even for a pod.
+#[must_use]
+pub fn written_as_app(definition: &Definition, instances: u32) -> Value {
+    reduced(&object(|json| {
+        app::shown(json, definition, instances, true);
+    }))
+}
+
+fn reduced(json: &[u8]) -> Value {
+    without_duplicates(serde_json::from_slice(json).expect("the writer produces JSON"))
 }
 
 /// Returns the definitions of many apps or jobs in one response, for `tepui rehearse`.
@@ -124,6 +215,11 @@ pub(crate) fn definition(mut app: Value) -> Value {
     if let Some((defined, instances)) = defined.zip(app.pointer_mut(at)) {
         *instances = defined.into();
     }
+    without_duplicates(app)
+}
+
+/// Keeps each setting in only one form. With two forms, editing one would contradict the other.
+pub(crate) fn without_duplicates(mut app: Value) -> Value {
     let has_mappings = app.pointer("/container/portMappings").is_some();
     let docker = app.pointer_mut("/container/docker");
     if let Some(docker) = docker.and_then(Value::as_object_mut) {

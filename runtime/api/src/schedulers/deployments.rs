@@ -1,22 +1,24 @@
-//! Deployments that are under way, from Marathon's API.
+//! Deployments that are under way.
 
+use super::protocol::Question;
 use super::report::report;
-use super::{App, Connection, Notices, Progress, Rollout, Rows, Stop};
+use super::{App, Connection, Notices, Progress, Rollout, Rows, Stop, Wanted};
 use crate::query::start;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use tepui_services::{ActionKind, DeploymentView, PathId};
 
 pub(crate) const DEPLOYMENTS: &str = "/v2/deployments?embed=tepui";
 
 /// The maximum number of deployments listed, and of apps listed per deployment.
 const LISTED_MAX: usize = 50;
 
-/// Marathon's action names, each with the word that is displayed for it.
-const ACTIONS: [(&str, &str); 4] = [
-    ("StartApplication", "creating"),
-    ("RestartApplication", "replacing the instances of"),
-    ("ScaleApplication", "scaling"),
-    ("StopApplication", "removing"),
+/// Each kind of action, with the words that are displayed for it.
+const ACTIONS: [(ActionKind, &str); 4] = [
+    (ActionKind::Start, "creating"),
+    (ActionKind::Restart, "replacing the instances of"),
+    (ActionKind::Scale, "scaling"),
+    (ActionKind::Stop, "removing"),
 ];
 
 /// A deployment in progress.
@@ -41,7 +43,7 @@ pub struct Deployment {
     pub current: Step,
     #[serde(skip_serializing)]
     #[cfg_attr(test, schemars(skip))]
-    steps: Vec<Actions>,
+    pub(crate) steps: Vec<Actions>,
 }
 
 /// The actions in one step of a deployment's plan.
@@ -163,6 +165,38 @@ impl StepApp {
 }
 
 impl Deployment {
+    /// `apps` are those of the current step.
+    #[must_use]
+    pub fn of(view: &DeploymentView, apps: Vec<StepApp>) -> Deployment {
+        let plan = &*view.deployment;
+        let mut step = view.step + 1;
+        let mut step_count = plan.steps.len();
+        // A step that only creates apps completes immediately, so users are not shown it.
+        for (index, actions) in plan.steps.iter().enumerate().rev() {
+            if step_count > 1 && actions.iter().all(|one| one.kind == ActionKind::Start) {
+                step_count -= 1;
+                if index < view.step {
+                    step -= 1;
+                }
+            }
+        }
+        let mut deployment = Deployment {
+            id: plan.id.as_str().into(),
+            version: plan.version.to_string(),
+            purpose: purpose(plan),
+            apps: plan.apps.iter().map(|app| app.id.to_string()).collect(),
+            step: step as u32,
+            step_count: step_count as u32,
+            current: Step {
+                paused: view.is_paused,
+                apps,
+            },
+            steps: Vec::new(),
+        };
+        deployment.bound();
+        deployment
+    }
+
     /// A short description of the deployment, such as `scaling /shop/web` or `creating 3 apps, step
     /// 1 of 2`.
     #[must_use]
@@ -201,39 +235,28 @@ impl Deployment {
         apps.filter(move |app| !removed.contains(app)).cloned()
     }
 
-    /// Truncates the lists that the scheduler sent, and fills in `purpose`.
-    pub(crate) fn shown(mut self) -> Deployment {
-        self.purpose = purpose(&self.steps);
-        // Leave steps that only create new apps out of the step count. Marathon creates apps in a
-        // separate step, which completes immediately.
-        let is_start = |one: &Action| one.action == ACTIONS[0].0;
-        for (index, step) in self.steps.iter().enumerate().rev() {
-            if self.step_count > 1 && step.actions.iter().all(is_start) {
-                self.step_count -= 1;
-                self.step -= u32::from(index + 1 < self.step as usize);
-            }
-        }
+    /// Limits the lists of apps. Those that wait for a reason come first.
+    pub(super) fn bound(&mut self) {
         self.apps.truncate(LISTED_MAX);
         self.current
             .apps
             .sort_by_key(|app| (app.progress.pending, app.progress.why.is_none()));
         self.current.apps.truncate(LISTED_MAX);
-        self
     }
 }
 
-fn purpose(steps: &[Actions]) -> String {
+fn purpose(plan: &tepui_services::Deployment) -> String {
     // Use only the first action of each app to describe the deployment. A new app is started and
     // then scaled, and should count as started.
-    let mut first: BTreeMap<&str, &str> = BTreeMap::new();
-    for one in steps.iter().flat_map(|step| &step.actions) {
-        first.entry(&one.app).or_insert(&one.action);
+    let mut first: BTreeMap<&PathId, ActionKind> = BTreeMap::new();
+    for one in plan.steps.iter().flatten() {
+        first.entry(&one.app).or_insert(one.kind);
     }
     let parts = ACTIONS.into_iter().filter_map(|(action, words)| {
         let mut apps = first.iter().filter(|(_, own)| **own == action);
         let (app, _) = apps.next()?;
         Some(match apps.count() {
-            0 => format!("{words} {}", start(app, 100)),
+            0 => format!("{words} {}", start(app.as_str(), 100)),
             others => format!("{words} {} apps", others + 1),
         })
     });
@@ -243,29 +266,45 @@ fn purpose(steps: &[Actions]) -> String {
     }
 }
 
-/// Returns the deployments in progress. If `id` is not empty, returns only that deployment.
-pub(crate) fn deployments(to: &mut Connection<'_>, id: &str) -> Result<Rows<Deployment>, Stop> {
-    let mut all: Vec<Deployment> = to.get(DEPLOYMENTS.to_string())?;
-    all.retain(|one| id.is_empty() || one.id == id);
-    let total = all.len();
-    let items = all.into_iter().take(LISTED_MAX).map(Deployment::shown);
-    Ok(Rows {
-        hints: Vec::new(),
-        failing: None,
-        held: super::HeldWork::default(),
-        scheduler: to.scheduler().clone(),
-        total,
-        items: items.collect(),
-        next: None,
-        counts: BTreeMap::new(),
-    })
+/// Asks for the deployments in progress of which the caller may see all apps.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct ListDeployments {
+    /// If this is not empty, only this deployment is listed.
+    pub id: String,
 }
 
-#[test]
-fn a_creation_has_one_step() {
-    let step = |action| serde_json::json!({ "actions": [{ "action": action, "app": "/a" }] });
-    let steps = ["StartApplication", "ScaleApplication"].map(step);
-    let read = serde_json::json!({ "steps": steps, "currentStep": 2, "totalSteps": 2 });
-    let shown = Deployment::deserialize(read).unwrap().shown();
-    assert_eq!((shown.step, shown.title().as_str()), (1, "creating /a"));
+impl Question for ListDeployments {
+    const NAME: &'static str = "deployments";
+    type Answer = ListedDeployments;
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ListedDeployments {
+    pub items: Vec<Deployment>,
+    /// The number of deployments, including those that are left out.
+    pub total: usize,
+}
+
+impl ListedDeployments {
+    /// Takes as many deployments as a list can have.
+    pub fn first_of(all: impl ExactSizeIterator<Item = Deployment>) -> ListedDeployments {
+        ListedDeployments {
+            total: all.len(),
+            items: all.take(LISTED_MAX).collect(),
+        }
+    }
+}
+
+/// Returns the deployments in progress. If `id` is not empty, returns only that deployment.
+pub(crate) fn deployments(to: &mut Connection<'_>, id: &str) -> Result<Rows<Deployment>, Stop> {
+    let listed = to.query(&ListDeployments { id: id.into() })?;
+    let page = Wanted {
+        limit: LISTED_MAX,
+        ..Wanted::default()
+    };
+    let mut rows = page.rows(to.scheduler(), listed.items, listed.total);
+    rows.items.iter_mut().for_each(Deployment::bound);
+    // This list has no further pages.
+    rows.next = None;
+    Ok(rows)
 }

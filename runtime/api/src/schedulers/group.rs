@@ -1,23 +1,27 @@
 //! A group with its apps, their dependencies, addresses and volumes. A Compose project is one.
 
-use super::apps::silent_agents;
-use super::connection::unreadable;
-use super::definitions::definition;
+use super::apps::URLS_MAX;
 use super::graph::{Graph, Node};
-use super::named_volumes::NamedVolume;
-use super::routing::{Domains, Published};
-use super::volumes::Volumes;
-use super::{App, Call, Connection, Scheduler, Stop, absolute, with_query};
+use super::listing::{if_missing, silent_agents};
+use super::named_volumes::{COPIES_MAX, NamedVolume};
+use super::protocol::Question;
+use super::{App, Connection, Scheduler, Stop, absolute};
 use crate::answer::Refusal;
 use crate::query::start;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// The maximum number of apps in a group's view.
-const MEMBERS_MAX: usize = 1_000;
+/// Asks for a group. The master lays out the answer's graph.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct ShowGroup {
+    pub id: String,
+    pub silent_agents: Vec<String>,
+}
 
-/// The maximum number of addresses that are listed for one app.
-const URLS_MAX: usize = 20;
+impl Question for ShowGroup {
+    const NAME: &'static str = "group";
+    type Answer = GroupDetail;
+}
 
 /// Everything about one group, including its subgroups.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -32,6 +36,10 @@ pub struct GroupDetail {
     pub graph: Graph,
     /// The current copies of the group's volumes, including unused ones.
     pub named_volumes: Vec<NamedVolume>,
+}
+
+impl GroupDetail {
+    pub const MEMBERS_MAX: usize = 1_000;
 }
 
 /// An app or a pod of a group.
@@ -66,64 +74,28 @@ impl Member {
 }
 
 pub(crate) fn group(to: &mut Connection<'_>, id: &str) -> Result<GroupDetail, Stop> {
-    #[derive(Deserialize)]
-    struct Listed {
-        apps: Vec<Value>,
-    }
     let id = absolute(id);
-    let prefix = format!("{}/", id.trim_end_matches('/'));
-    let query = [
-        ("id", &*prefix),
-        ("limit", &MEMBERS_MAX.to_string()),
-        ("silentAgents", &silent_agents(to)),
-    ];
-    let [apps, domains] = to.ask([
-        Call::get(with_query("/v2/apps?embed=tepui", &query)),
-        Call::get("/v2/domains".to_string()),
-    ])?;
-    // The rest of the view is useful without the addresses.
-    let domains = domains
-        .read::<Domains>()
-        .map(|all| all.domains)
-        .unwrap_or_default();
-    let mut members = Vec::new();
-    for json in apps.read::<Listed>()?.apps.into_iter().take(MEMBERS_MAX) {
-        let app = App::deserialize(&json).map_err(|_| unreadable())?;
-        // The scheduler's filter also matches the middle of an id.
-        if app.id.starts_with(&prefix) {
-            members.push(member(app, json, &domains));
-        }
+    let text = format!(
+        "There is no group {} with apps or volumes.",
+        start(&id, 300)
+    );
+    let missing = Refusal::NotFound(text, String::from("See the list of apps."));
+    let view = to.query(&ShowGroup {
+        id: id.clone(),
+        silent_agents: silent_agents(to),
+    });
+    let mut view = view.map_err(|stop| if_missing(stop, missing))?;
+    view.members.truncate(GroupDetail::MEMBERS_MAX);
+    for member in &mut view.members {
+        member.urls.truncate(URLS_MAX);
     }
-    let mut named_volumes = Volumes::read(to)?.named;
-    named_volumes.retain(|one| one.current && one.name.starts_with(&prefix));
-    if members.is_empty() && named_volumes.is_empty() {
-        let text = format!(
-            "There is no group {} with apps or volumes.",
-            start(&id, 300)
-        );
-        return Err(Refusal::NotFound(text, "See the list of apps.".to_string()).into());
-    }
+    view.named_volumes.truncate(COPIES_MAX);
     Ok(GroupDetail {
         scheduler: to.scheduler().clone(),
         id,
-        more: apps.total.is_some_and(|total| total > MEMBERS_MAX),
-        graph: graph(&members),
-        members,
-        named_volumes,
+        graph: graph(&view.members),
+        ..view
     })
-}
-
-fn member(app: App, json: Value, domains: &[Published]) -> Member {
-    let own = domains.iter().filter(|one| one.app == app.id && one.served);
-    let mut definition = definition(json);
-    if let Some(Value::Object(sealed)) = definition.get_mut("sealed") {
-        sealed.remove("data");
-    }
-    Member {
-        urls: own.take(URLS_MAX).map(Published::url).collect(),
-        app,
-        definition,
-    }
 }
 
 fn graph(members: &[Member]) -> Graph {

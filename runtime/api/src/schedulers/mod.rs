@@ -1,21 +1,22 @@
-//! Apps and jobs, read and changed through the REST APIs of `tepui service` and `tepui cron`.
+//! The views of apps and jobs, and the questions that ask `tepui service` and `tepui cron` for them.
 //!
-//! The master does not interpret the schedulers' stored state. Any process that can reach the
-//! master can register as such a scheduler, so responses are untrusted: they are parsed into the
-//! types of this module, and every list is bounded. The schedulers write Tepui's own keys and
-//! routes with the same types: see [`Report`]. For a key of Marathon, a field has an alias.
+//! The master does not interpret the schedulers' stored state: they build the views, and send them
+//! by the [`protocol`]. Any process that can reach the master can register as such a scheduler, so
+//! answers are untrusted, and the master bounds every list. The schedulers write their additions to
+//! Marathon's and Chronos' APIs from the same types: see [`Report`].
 
 mod absent;
 pub(crate) mod apps;
 mod calendar;
 mod connection;
-pub(crate) mod definitions;
+pub mod definitions;
 pub(crate) mod deployments;
 pub mod editor;
 mod graph;
 mod group;
 mod held;
 pub(crate) mod jobs;
+mod listing;
 pub mod named;
 pub mod named_volumes;
 pub mod network;
@@ -27,27 +28,33 @@ pub mod queue;
 pub(crate) mod report;
 pub(crate) mod rollout;
 pub(crate) mod routing;
+pub mod secrets;
 mod settings;
 pub mod storage;
 mod survey;
 pub mod usage;
-pub(crate) mod versions;
+pub mod versions;
 pub mod volumes;
 
 pub(crate) use absent::{AbsentScheduler, absent_schedulers, are_overdue, is_early};
 pub use apps::{
-    App, AppDetail, AppsReport, Failure, Hint, History, Instance, InstanceIdentity, LastRun,
-    Progress, Service, app,
+    App, AppDetail, AppsReport, Check, Failure, Hint, Instance, InstanceIdentity, LastRun,
+    Progress, Service,
 };
 pub use calendar::{Calendar, CalendarRow, SLOTS};
 pub use connection::{Api, Call, Calls, Connection, Reply, Scheduler};
 pub use definitions::ListedDefinition;
-pub use deployments::{ChangeReport, Deployment, Step, StepApp};
+pub use deployments::{
+    ChangeReport, Deployment, ListDeployments, ListedDeployments, Step, StepApp,
+};
 pub use graph::Graph;
-pub use group::{GroupDetail, Member};
+pub use group::{GroupDetail, Member, ShowGroup};
 pub use held::HeldWork;
 pub use jobs::{Attempt, Durations, Job, JobDetail, Run, Totals, Waiting, instant};
-pub use notices::{ForcedStop, Notices};
+pub use listing::{
+    AppPage, Apps, Extras, ListApps, ListedApps, ShowApp, ShowAppPage, app, app_page, apps,
+};
+pub use notices::{ForcedStop, Notices, ShowNotices};
 pub use pods::Container;
 pub use report::Report;
 pub use rollout::{Autoscale, FailedDeployment, Rollout};
@@ -66,15 +73,15 @@ pub use volumes::{
 
 pub(crate) use crate::answer::Stop;
 pub(crate) use crate::text::counted;
-pub(crate) use apps::{absolute, apps_with_alerts, definition_at};
+pub(crate) use apps::absolute;
 pub(crate) use calendar::calendar;
-pub(crate) use definitions::definitions;
+pub(crate) use definitions::{definition_at, definitions};
 pub(crate) use deployments::deployments;
 pub(crate) use graph::graph;
 pub(crate) use group::group;
 pub(crate) use jobs::{job, jobs};
+pub(crate) use listing::detail;
 pub(crate) use notices::notices;
-pub(crate) use versions::describe_versions;
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

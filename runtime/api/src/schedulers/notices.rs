@@ -1,9 +1,10 @@
 //! What agents have reported about an app's tasks, and what may mean a loss of data.
 
-use super::apps::{found, path, unknown};
-use super::connection::unreadable;
+use super::apps::unknown;
+use super::listing::if_missing;
+use super::protocol::Question;
 use super::report::report;
-use super::{Call, Connection, Stop};
+use super::{Connection, Stop, absolute};
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 
@@ -46,10 +47,20 @@ impl Notices {
     }
 }
 
+/// Asks for the notices about one app.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ShowNotices {
+    pub id: String,
+}
+
+impl Question for ShowNotices {
+    const NAME: &'static str = "notices";
+    type Answer = Notices;
+}
+
 pub(crate) fn notices(to: &mut Connection<'_>, id: &str) -> Result<Notices, Stop> {
-    let [reply] = to.ask([Call::get(format!("{}?embed=tepui", path("apps", id)))])?;
-    let json = found(reply)?.ok_or_else(|| unknown(id))?;
-    let mut notices = Notices::deserialize(&json["tepui"]).map_err(|_| unreadable())?;
+    let notices = to.query(&ShowNotices { id: absolute(id) });
+    let mut notices = notices.map_err(|stop| if_missing(stop, unknown(id)))?;
     notices.uncovered_volumes.truncate(UNCOVERED_MAX);
     Ok(notices)
 }

@@ -1,10 +1,6 @@
-//! Pods. With `embed=tepui`, the scheduler reports a pod in the same format as an app, except for
-//! its definition.
+//! Pods. Their views are those of apps, except for the definition and the containers.
 
-use super::Call;
-use super::apps::path;
 use super::report::report;
-use crate::link::encoded;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tepui_documents::Kind;
@@ -35,18 +31,6 @@ impl Container {
 
 pub(crate) fn is_pod(definition: &Value) -> bool {
     Kind::in_marathon(definition) == Kind::Pod
-}
-
-/// Builds the GET request that fetches one version of an app or a pod from the scheduler.
-pub(crate) fn version(id: &str, version: &str, is_pod: bool) -> Call {
-    Call::get(match is_pod {
-        true => format!("{}::versions/{}", path("pods", id), encoded(version)),
-        false => format!(
-            "{}/versions/{}?embed=tepui",
-            path("apps", id),
-            encoded(version)
-        ),
-    })
 }
 
 /// Returns the JSON pointer to the instance count in `definition`, which differs between pods and

@@ -8,7 +8,7 @@ use super::volumes::{
     VolumeAlert,
 };
 use super::{Api, App, Calls, Connection, Job, Rollout, Rows, Stop, Wanted};
-use super::{apps_with_alerts, counted, instant, jobs, operations};
+use super::{Extras, apps, counted, instant, jobs};
 use crate::answer::{Context, Refusal};
 use crate::faults::notes::{APP_HINT, RESTORE_TESTED, VOLUME_REPLACED};
 use crate::faults::{
@@ -103,30 +103,30 @@ impl Survey {
                 survey.absent.push(api);
             }
         }
-        let mut replies = 0;
+        let mut has_asked_for_apps = false;
         if let Some(mut to) = open(Api::Marathon, Verb::ViewApps) {
-            replies += usize::from(to.has_address());
-            if let Some(list) = survey.keep(Api::Marathon, apps_with_alerts(&mut to, of_apps))? {
+            has_asked_for_apps = to.has_address();
+            let is_search = !of_apps.has_status(TROUBLED_APPS);
+            let extras = Extras {
+                volumes: is_search,
+                operations: !is_search,
+                ..Extras::default()
+            };
+            if let Some(mut found) = survey.keep(Api::Marathon, apps(&mut to, of_apps, extras))? {
+                found.add_named_volumes(of_apps.name);
+                let list = found.list;
                 survey.apps = Some(list.rows);
                 survey.volume_alerts = list.volume_alerts;
                 survey.data_warnings = list.data_warnings;
                 survey.data_notes = list.data_notes;
                 survey.routing_alerts = list.routing_alerts;
-                if of_apps.has_status(TROUBLED_APPS) {
-                    survey.operations = read_operations(&mut to)?;
-                } else {
-                    let found = named_volumes::matching(&mut to, of_apps.name);
-                    survey.named_volumes = found.map_err(|calls| Calls {
-                        is_optional: true,
-                        ..calls
-                    })?;
-                    survey.named_volumes.truncate(of_apps.limit);
-                }
-                replies += 1;
+                survey.operations = found.operations;
+                survey.named_volumes = list.named_volumes;
+                survey.named_volumes.truncate(of_apps.limit);
             }
         }
         if let Some(mut to) = open(Api::Chronos, Verb::ViewJobs) {
-            for _ in 0..replies {
+            if has_asked_for_apps {
                 to.skip_reply();
             }
             survey.jobs = survey.keep(Api::Chronos, jobs(&mut to, of_jobs))?;
@@ -167,17 +167,6 @@ impl Survey {
         view.notes
             .extend(faults::operations::notes(&self.operations, now));
         faults::merge(&mut view.faults);
-    }
-}
-
-/// Ignores a failure: the rest of the survey is useful without the operations.
-fn read_operations(to: &mut Connection<'_>) -> Result<Vec<OperationRow>, Calls> {
-    match operations::list(to) {
-        Err(Stop::Calls(calls)) => Err(Calls {
-            is_optional: true,
-            ..calls
-        }),
-        read => Ok(read.unwrap_or_default()),
     }
 }
 

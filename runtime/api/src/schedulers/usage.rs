@@ -1,8 +1,11 @@
 //! What an app uses, now and during the last day.
 
-use super::apps::path;
-use super::{Call, Connection, Reply, Stop, with_query};
+use super::listing::if_missing;
+use super::protocol::Question;
+use super::{Connection, Stop, absolute};
+use crate::answer::Refusal;
 use crate::query::start;
+use serde::{Deserialize, Serialize};
 use tepui_usage_history::{
     APP_INSTANCES_MAX, AppSeries, AppUsage, MARKS_MAX, Range, VOLUMES_MAX, Values,
 };
@@ -16,41 +19,70 @@ const VALUE_MAX: f32 = 1e12;
 /// The end of the year 9999, in seconds since 1970.
 const TIME_MAX: u64 = 253_402_300_799;
 
-/// Returns `None` if the app is unknown. Without a `range`, the scheduler chooses the shortest one
-/// that covers the app's history.
-pub fn usage(
+/// Asks for the usage of an app.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ShowUsage {
+    pub id: String,
+    /// Without one, the scheduler chooses the shortest range that covers the history.
+    pub range: Option<Range>,
+}
+
+impl Question for ShowUsage {
+    const NAME: &'static str = "usage";
+    type Answer = AppUsage;
+}
+
+/// Asks for the usage of named volumes. The answer omits those that do not exist.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ShowVolumeUsage {
+    /// At most [`Self::NAMES_MAX`] full names.
+    pub names: Vec<String>,
+    pub range: Option<Range>,
+}
+
+impl ShowVolumeUsage {
+    pub const NAMES_MAX: usize = 16;
+}
+
+impl Question for ShowVolumeUsage {
+    const NAME: &'static str = "volume-usage";
+    type Answer = Vec<AppUsage>;
+}
+
+pub(crate) fn usage(
     to: &mut Connection<'_>,
     id: &str,
     range: Option<Range>,
-) -> Result<Option<AppUsage>, Stop> {
-    let query = [("range", range.map_or("", Range::name))];
-    let [reply] = to.ask([Call::get(with_query(&path("usage", id), &query))])?;
-    read(reply)
+) -> Result<AppUsage, Stop> {
+    let id = absolute(id);
+    let text = format!("There is no usage of the app {id}.");
+    let missing = Refusal::NotFound(text, String::from("Check that the app exists."));
+    let usage = to.query(&ShowUsage { id, range });
+    let mut usage = usage.map_err(|stop| if_missing(stop, missing))?;
+    bound(&mut usage);
+    Ok(usage)
 }
 
-/// The usage of each of these named volumes. Those that the scheduler does not report are `None`.
+/// The usage of those of these named volumes that the scheduler reports.
 pub fn of_volumes(
     to: &mut Connection<'_>,
     names: &[&str],
     range: Option<Range>,
 ) -> Result<Vec<Option<AppUsage>>, Stop> {
-    let query = [("volume", "true"), ("range", range.map_or("", Range::name))];
-    let call = |name: &&str| Call::get(with_query(&path("usage", name), &query));
-    let replies = to.ask_all(names.iter().map(call).collect())?.into_iter();
-    Ok(replies.map(|reply| read(reply).ok().flatten()).collect())
-}
-
-fn read(reply: &Reply) -> Result<Option<AppUsage>, Stop> {
-    if reply.status == 404 {
-        return Ok(None);
+    if names.is_empty() {
+        return Ok(Vec::new());
     }
-    let mut usage = reply.read()?;
-    bound(&mut usage);
-    Ok(Some(usage))
+    let mut all = to.query(&ShowVolumeUsage {
+        names: names.iter().map(|name| String::from(*name)).collect(),
+        range,
+    })?;
+    all.truncate(names.len());
+    all.iter_mut().for_each(bound);
+    Ok(all.into_iter().map(Some).collect())
 }
 
 /// Limits every list, string and number, because a scheduler's response is untrusted.
-fn bound(usage: &mut AppUsage) {
+pub(super) fn bound(usage: &mut AppUsage) {
     let steps = usage.range.steps();
     let number = |value: &mut f32| *value = value.clamp(0.0, VALUE_MAX);
     let text = |text: &mut String| text.truncate(start(text, TEXT_BYTES_MAX).len());

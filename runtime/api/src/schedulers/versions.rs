@@ -1,16 +1,12 @@
 //! Names the versions of an app and summarizes what each one changed, so that an operator can
 //! choose one to roll back to.
 
-use super::definitions::definition;
-use super::{AppDetail, Connection, Stop, absolute, pods};
+use super::{AppDetail, Connection, Stop, absolute};
 use crate::answer::Refusal;
 use crate::change::differences::{below, different_keys};
 use crate::time::Moment;
 use serde::Deserialize;
 use serde_json::Value;
-
-/// The number of newest versions that are fetched. Each needs a separate request.
-const READ_MAX: usize = 8;
 
 /// The maximum number of changed settings listed for one version.
 const NAMED: usize = 5;
@@ -65,30 +61,10 @@ fn only_version(id: &str, short: &str, mut versions: Vec<String>) -> Result<Stri
     }
 }
 
-/// Fetches the app's newest versions from the scheduler, and lists the settings that each version
-/// changed in [`AppDetail::changes`].
-pub(crate) fn describe_versions(to: &mut Connection<'_>, view: &mut AppDetail) -> Result<(), Stop> {
-    if view.versions.len() < 2 {
-        return Ok(());
-    }
-    let calls = view
-        .versions
-        .iter()
-        .take(READ_MAX)
-        .map(|version| pods::version(&view.app.id, version, view.app.progress.pod));
-    let replies = to.ask_all(calls.collect())?;
-    // Stop at the first reply that cannot be read, instead of failing. The scheduler may have
-    // removed the oldest version since it listed the versions.
-    let read = replies.iter().map_while(|reply| reply.read().ok());
-    let read: Vec<Value> = read.map(definition).collect();
-    let changes = read.windows(2).map(|pair| changes(&pair[1], &pair[0]));
-    view.changes = changes.collect();
-    Ok(())
-}
-
 /// Summarizes the changes, as in `image shop:v2 to shop:v3, instances from 2 to 3, labels`. Other
 /// string values are not shown, because they can be long or secret.
-fn changes(old: &Value, new: &Value) -> String {
+#[must_use]
+pub fn changes(old: &Value, new: &Value) -> String {
     let keys = different_keys(old, new).into_iter();
     let all: Vec<_> = keys.flat_map(|key| below(key, [old, new])).collect();
     let each = all.iter().take(NAMED).map(|one| {

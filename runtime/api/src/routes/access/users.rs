@@ -3,18 +3,11 @@
 use super::{Servers, schedulers};
 use crate::answer::{Context, ServerCall, ServerKind, Stop};
 use crate::link;
-use crate::model::Framework;
 use crate::rights::Verb;
-use crate::schedulers::queue::{Submission, UNFINISHED};
-use crate::schedulers::{Api, App, Call, Job, Reply};
-use serde::{Deserialize, Serialize};
+use crate::schedulers::secrets::{ListSecretUses, SecretUse, SecretUses, UserKind};
+use crate::schedulers::{Api, Call, Reply};
+use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// The number of apps or jobs in one reply.
-const PAGE: usize = 1000;
-
-/// The maximum number of replies from one scheduler.
-const PAGES_MAX: usize = 5;
 
 /// An app, a job or a submission that uses a secret.
 #[derive(Clone, Serialize)]
@@ -51,113 +44,56 @@ pub struct Users {
     pub incomplete: BTreeSet<String>,
 }
 
-#[derive(Deserialize)]
-struct Listed {
-    #[serde(default)]
-    apps: Vec<App>,
-    #[serde(default)]
-    jobs: Vec<Job>,
-    #[serde(default)]
-    submissions: Vec<Submission>,
-    total: Option<usize>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum List {
-    Apps,
-    Jobs,
-    Submissions,
-}
-
-/// One page of a scheduler's list.
-#[derive(Clone, Copy)]
-struct Source<'a> {
-    framework: &'a Framework,
-    list: List,
-    offset: usize,
-}
-
-impl Source<'_> {
-    fn call(&self) -> ServerCall {
-        let list = match self.list {
-            List::Apps => String::from("/v2/apps?embed=tepui&"),
-            List::Jobs => String::from("/scheduler/status?"),
-            List::Submissions => format!("/scheduler/queue?status={UNFINISHED}&"),
-        };
-        ServerCall {
-            kind: ServerKind::Scheduler,
-            address: self.framework.address().unwrap_or_default().to_owned(),
-            call: Call::get(format!("{list}offset={}&limit={PAGE}", self.offset)),
-            is_optional: true,
-        }
-    }
-}
-
 impl Users {
     /// Reads the apps and jobs that the caller may see. A scheduler's failure is only noted, so
     /// that secrets can be managed while a scheduler is down.
     pub fn read(context: &Context<'_>, servers: &mut Servers<'_>) -> Result<Users, Stop> {
-        let mut first = Vec::new();
-        for (api, list, verb) in [
-            (Api::Marathon, List::Apps, Verb::ViewApps),
-            (Api::Chronos, List::Jobs, Verb::ViewJobs),
-            (Api::Chronos, List::Submissions, Verb::ViewJobs),
+        let mut frameworks = Vec::new();
+        for (api, verb) in [
+            (Api::Marathon, Verb::ViewApps),
+            (Api::Chronos, Verb::ViewJobs),
         ] {
             if context.request.policy.offers(context.request.caller, verb) {
-                first.extend(schedulers(context, api).map(|framework| Source {
-                    framework,
-                    list,
-                    offset: 0,
-                }));
+                frameworks.extend(schedulers(context, api));
             }
         }
+        let calls = frameworks.iter().map(|framework| ServerCall {
+            kind: ServerKind::Scheduler,
+            address: framework.address().unwrap_or_default().to_owned(),
+            call: Call::question(&ListSecretUses),
+            is_optional: true,
+        });
+        let replies = servers.ask(calls.collect())?;
         let mut users = Users::default();
-        let mut later = Vec::new();
-        let replies = servers.ask(first.iter().map(Source::call).collect())?;
-        for (source, reply) in first.into_iter().zip(replies) {
-            let total = users.add(source, reply);
-            if total > PAGE * PAGES_MAX {
-                users.incomplete.insert(source.framework.name.to_string());
+        for (framework, reply) in frameworks.into_iter().zip(replies) {
+            let answer = reply.as_ref().ok().map(Reply::read::<SecretUses>);
+            let is_complete = match answer {
+                Some(Ok(answer)) => {
+                    users.add(&framework.id, answer.uses);
+                    answer.is_complete
+                }
+                _ => false,
+            };
+            if !is_complete {
+                users.incomplete.insert(framework.name.to_string());
             }
-            let offsets = (PAGE..total.min(PAGE * PAGES_MAX)).step_by(PAGE);
-            later.extend(offsets.map(|offset| Source { offset, ..source }));
-        }
-        let replies = servers.ask(later.iter().map(Source::call).collect())?;
-        for (source, reply) in later.into_iter().zip(replies) {
-            users.add(source, reply);
         }
         Ok(users)
     }
 
-    /// Adds the users in one reply. Returns the length of the scheduler's whole list.
-    fn add(&mut self, source: Source<'_>, reply: &Result<Reply, String>) -> usize {
-        let read = |reply: &Reply| Some((reply.total, reply.read::<Listed>().ok()?));
-        let Some((total, listed)) = reply.as_ref().ok().and_then(read) else {
-            self.incomplete.insert(source.framework.name.to_string());
-            return 0;
-        };
-        let mut add = |secrets: Vec<String>, kind, name: &str, is_certificate| {
-            for secret in secrets {
-                self.by_secret.entry(secret).or_default().push(User {
-                    kind,
-                    name: name.to_owned(),
-                    is_certificate,
-                    framework_id: source.framework.id.to_string(),
-                });
-            }
-        };
-        for app in listed.apps {
-            add(app.progress.secrets, "app", &app.id, false);
-            add(app.progress.certificate_secrets, "app", &app.id, true);
+    fn add(&mut self, framework_id: &str, uses: Vec<SecretUse>) {
+        for one in uses {
+            self.by_secret.entry(one.secret).or_default().push(User {
+                kind: match one.kind {
+                    UserKind::App => "app",
+                    UserKind::Job => "job",
+                    UserKind::Submission => "submission",
+                },
+                name: one.name,
+                is_certificate: one.is_certificate,
+                framework_id: framework_id.to_owned(),
+            });
         }
-        for job in listed.jobs {
-            add(job.secrets, "job", &job.name, false);
-        }
-        for submission in listed.submissions {
-            let id = submission.id.to_string();
-            add(submission.secrets, "submission", &id, false);
-        }
-        listed.total.or(total).unwrap_or(0)
     }
 
     /// The warning about schedulers that were not read, or an empty string.

@@ -2,14 +2,14 @@
 
 use super::call::{Answer, Call, aside, existing, json};
 use super::rights::sees;
+use super::snapshot::Deployments;
 use crate::marathon::request::Embed;
-use crate::marathon::write::status::{Context, notices};
 use crate::marathon::write::{self, Object};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use tepui_api::schedulers::{Report, Step, StepApp};
 use tepui_core::access::Action;
-use tepui_services::{AppView, Change, Control, DeploymentId, DeploymentView, Request, Services};
+use tepui_services::{Change, Control, DeploymentId, DeploymentView, Request, Services};
 
 /// All deployments that have not ended, or the one with this id.
 pub async fn list(call: &Call, id: Option<&str>) -> Answer {
@@ -17,49 +17,19 @@ pub async fn list(call: &Call, id: Option<&str>) -> Answer {
     let id = id.map(DeploymentId::new);
     let only = id.clone();
     let caller = call.caller.clone();
-    let read = call.read(move |services, now| {
-        let mut views = services.deployments();
-        views.retain(|view| only.as_ref().is_none_or(|id| *id == view.deployment.id));
-        views.retain(|view| {
-            view.deployment
-                .apps
-                .iter()
-                .all(|app| sees(&caller, &app.id))
-        });
-        let current = |view: &DeploymentView| -> Vec<AppView> {
-            if !embed.tepui {
-                return Vec::new();
-            }
-            let step = view.deployment.steps.get(view.step);
-            step.into_iter()
-                .flatten()
-                .filter_map(|action| services.app(&action.app))
-                .collect()
-        };
-        let apps: Vec<Vec<AppView>> = views.iter().map(current).collect();
-        (
-            Context::read(services, now, embed, &apps.concat()),
-            views,
-            apps,
-        )
-    });
-    let (context, views, apps) = read.await?;
-    let size = views
-        .iter()
-        .map(|view| 300 + view.deployment.apps.len() * 200)
-        .sum();
-    aside(size, move || {
-        let one = |json: &mut Object<'_>, (view, apps): (&DeploymentView, &Vec<AppView>)| {
+    let read = move |services: &Services, now| {
+        Deployments::read(services, now, &caller, embed, only.as_ref())
+    };
+    let deployments = call.read(read).await?;
+    aside(deployments.size(), move || {
+        let one = |json: &mut Object<'_>, (view, apps): (&DeploymentView, Vec<StepApp>)| {
             write::deployment::running(json, view, embed.tepui);
             if embed.tepui {
-                let step = Step {
-                    paused: view.is_paused,
-                    apps: apps.iter().map(|app| step_app(&context, app)).collect(),
-                };
-                json.object("tepui", |json| step.write(json));
+                let paused = view.is_paused;
+                json.object("tepui", |json| Step { paused, apps }.write(json));
             }
         };
-        let mut all = views.iter().zip(&apps);
+        let mut all = deployments.iter();
         let Some(id) = id else {
             return Ok(json(write::array(all, one)));
         };
@@ -67,15 +37,6 @@ pub async fn list(call: &Call, id: Option<&str>) -> Answer {
         Ok(json(write::object(|json| one(json, found))))
     })
     .await?
-}
-
-fn step_app(context: &Context, view: &AppView) -> StepApp {
-    StepApp {
-        id: view.definition.app.id.to_string(),
-        instances: view.instances,
-        progress: context.progress(view),
-        notices: notices(view),
-    }
 }
 
 pub async fn cancel(call: &Call, id: &str) -> Answer {

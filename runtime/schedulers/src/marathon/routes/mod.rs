@@ -21,6 +21,7 @@ mod operations;
 mod pending;
 mod pods;
 mod rights;
+mod snapshot;
 mod subscriptions;
 mod tasks;
 mod usage;

@@ -7,39 +7,46 @@ use crate::marathon::usage::RequestCounts;
 use axum::http::header;
 use axum::response::IntoResponse;
 use std::collections::BTreeMap;
+use std::slice;
 use tepui_core::access::Action;
 use tepui_formats::marathon::read::Field;
 use tepui_services::{PathId, Services};
-use tepui_usage_history::{MARKS_MAX, Mark, Range};
+use tepui_usage_history::{AppUsage, MARKS_MAX, Mark, Range};
 
 /// The longest id of an app or a task in a load balancer's report.
 const ID_BYTES_MAX: usize = 255;
 
 pub async fn show(call: &Call, id: &str) -> Answer {
-    if call.query.flag("volume", false)? {
-        of_volume(call, id).await
-    } else {
-        of_app(call, id).await
-    }
-}
-
-async fn of_volume(call: &Call, name: &str) -> Answer {
-    let id = volume_id(name)?;
-    call.require(Action::ViewApps, &id)?;
     let range = call.query.text("range").map(read_range).transpose()?;
-    let all = call.read(|services, _| services.named_volumes()).await?;
-    if !all.iter().any(|view| view.id == id) {
-        return Err(Error::unknown("Volume", id.shown()));
-    }
-    let usage = call.api.settings.usage.of_volume(&id, range);
+    let usage = if call.query.flag("volume", false)? {
+        let id = volume_id(id)?;
+        let found = of_volumes(call, slice::from_ref(&id), range).await?.pop();
+        found.ok_or_else(|| Error::unknown("Volume", id.shown()))?
+    } else {
+        of_app(call, id, range).await?
+    };
     let body = serde_json::to_vec(&usage).expect("plain data can be encoded");
     Ok(json(body))
 }
 
-async fn of_app(call: &Call, id: &str) -> Answer {
+/// The usage of those of these named volumes that exist.
+pub async fn of_volumes(
+    call: &Call,
+    ids: &[PathId],
+    range: Option<Range>,
+) -> Result<Vec<AppUsage>, Error> {
+    for id in ids {
+        call.require(Action::ViewApps, id)?;
+    }
+    let all = call.read(|services, _| services.named_volumes()).await?;
+    let found = ids.iter().filter(|id| all.iter().any(|one| one.id == **id));
+    let history = &call.api.settings.usage;
+    Ok(found.map(|id| history.of_volume(id, range)).collect())
+}
+
+pub async fn of_app(call: &Call, id: &str, range: Option<Range>) -> Result<AppUsage, Error> {
     let id = existing("App", id)?;
     call.require(Action::ViewApps, &id)?;
-    let range = call.query.text("range").map(read_range).transpose()?;
     let read = call.read(move |services, now| match services.app(&id) {
         Some(app) => Ok((app.definition, marks(services, &id, now.wall.0 / 1_000))),
         None => Err(id),
@@ -48,8 +55,7 @@ async fn of_app(call: &Call, id: &str) -> Answer {
     let mut usage = call.api.settings.usage.of_app(&definition, range);
     usage.marks = marks;
     usage.marks.retain(|mark| mark.at >= usage.start);
-    let body = serde_json::to_vec(&usage).expect("plain data can be encoded");
-    Ok(json(body))
+    Ok(usage)
 }
 
 fn read_range(name: &str) -> Result<Range, Error> {

@@ -1,8 +1,8 @@
 //! Instances on agents that the leading master cannot contact.
 //!
-//! A scheduler is notified only when an agent is marked unreachable. Until then, the master's web
-//! UI passes unresponsive agents in the parameter `silentAgents`, so that responses do not count
-//! their tasks as running.
+//! A scheduler is notified only when an agent is marked unreachable. Until then, the master names
+//! the unresponsive agents in its questions, so that the answers do not count their tasks as
+//! running.
 
 use crate::marathon::request::Query;
 use std::collections::BTreeSet;
@@ -14,10 +14,15 @@ use tepui_services::{AppView, Task};
 /// The maximum number of hosts listed in one message.
 const HOSTS_NAMED: usize = 3;
 
-/// The agent ids in a request's `silentAgents` parameter.
+/// The ids of the unresponsive agents.
 pub struct SilentAgents(BTreeSet<String>);
 
 impl SilentAgents {
+    pub fn new(ids: Vec<String>) -> SilentAgents {
+        SilentAgents(ids.into_iter().collect())
+    }
+
+    /// Reads the parameter `silentAgents`, which a master of release 0.4.0 sends.
     pub fn of(query: &Query) -> SilentAgents {
         let ids = query.text("silentAgents").unwrap_or_default();
         SilentAgents(ids.split_terminator(',').map(str::to_owned).collect())

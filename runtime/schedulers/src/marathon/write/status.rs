@@ -205,12 +205,15 @@ impl Context {
             json.object("routing", |json| routing.write(json, view));
         }
         if embed.tepui {
-            json.object("tepui", |json| {
-                self.progress(view).write(json);
-                notices(view).write(json);
-                pod::additions(json, &view.definition);
-            });
+            json.object("tepui", |json| self.additions(json, view));
         }
+    }
+
+    /// Writes what an app has under the key `tepui`.
+    pub fn additions(&self, json: &mut Object<'_>, view: &AppView) {
+        self.progress(view).write(json);
+        notices(view).write(json);
+        pod::additions(json, &view.definition);
     }
 
     /// An app's state in one word. It is `waiting` or `delayed` only with `embed=tepui`.

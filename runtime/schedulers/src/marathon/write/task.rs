@@ -25,21 +25,26 @@ pub fn task(json: &mut Object<'_>, task: &Task, current: &App, with_tepui: bool)
     json.put("stagedAt", Timestamp(task.staged_at));
     json.put_some("startedAt", task.started_at.map(Timestamp));
     json.put("version", Timestamp::from(task.definition.version));
-    // List either all health checks or none. Load balancers route to a task if all listed results
-    // are healthy, so a partial list would mislead them.
-    let has_results = task.health.iter().any(|health| health.alive.is_some());
-    let results = if has_results {
-        task.health.iter()
-    } else {
-        [].iter()
-    };
-    json.objects("healthCheckResults", results, |json, result| {
-        health(json, task, result);
-    });
+    json.objects(
+        "healthCheckResults",
+        health_results(task),
+        |json, result| {
+            health(json, task, result);
+        },
+    );
     check_result(json, task.check);
     local_volumes(json, task);
     if with_tepui {
         json.object("tepui", |json| service(task).write(json));
+    }
+}
+
+/// The results of all health checks, or none. Load balancers route to a task if all listed results
+/// are healthy, so a partial list would mislead them.
+pub fn health_results(task: &Task) -> &[Health] {
+    match task.health.iter().any(|health| health.alive.is_some()) {
+        true => &task.health,
+        false => &[],
     }
 }
 
@@ -116,7 +121,7 @@ fn health(json: &mut Object<'_>, task: &Task, health: &Health) {
     json.put("instanceId", instance_of(task));
 }
 
-fn service(task: &Task) -> Service {
+pub fn service(task: &Task) -> Service {
     let cause = task.kill.map(|cause| match cause {
         KillCause::Requested => "requested",
         KillCause::Scaled => "scaled",

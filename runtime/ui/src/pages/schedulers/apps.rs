@@ -15,13 +15,13 @@ use tepui_api::rights::{Object, Verb};
 use tepui_api::routes::apps;
 use tepui_api::schedulers::named_volumes;
 use tepui_api::schedulers::storage::Backup;
-use tepui_api::schedulers::volumes::{Removal, Volumes};
+use tepui_api::schedulers::volumes::Removal;
 use tepui_api::schedulers::{self, Api, App, AppDetail, Deployment, Rows, StepApp, Wanted};
+use tepui_api::schedulers::{AppPage, Extras};
 use tepui_api::schedulers::{Connection, FailedDeployment, Failure, Instance, short_version};
 use tepui_api::text::{ended, shortened};
 use tepui_api::view::OperationRow;
 use tepui_api::{Context, Refusal, Response, Stop};
-use tepui_usage_history::{AppUsage, Range};
 
 /// The maximum number of groups that the list offers as filters.
 const GROUPS_MAX: usize = 20;
@@ -286,12 +286,13 @@ impl Page<'_> {
 pub fn list(context: &Context<'_>) -> Result<Response, Stop> {
     let to = &mut Connection::selected(context, Api::Marathon)?;
     let wanted = Wanted::of(&context.parameters);
-    let list = apps::rows(context, to)?;
-    let view = &list.rows;
-    let mut all = match !wanted.status.is_empty() || wanted.offset > 0 {
-        true => Volumes::default(),
-        false => Volumes::read(to)?,
+    let extras = Extras {
+        volumes: wanted.status.is_empty() && wanted.offset == 0,
+        ..Extras::default()
     };
+    let found = schedulers::apps(to, &wanted, extras)?;
+    let view = &found.list.rows;
+    let mut all = found.volumes;
     let named = all.take_named(&|name| name.contains(wanted.name));
     let removals = all.removals(wanted.name);
     // Only a list that is filtered by a name is short enough for graphs.
@@ -331,37 +332,16 @@ fn period(context: &Context<'_>) -> Option<Period> {
     Period::named(context.parameters.get("range"))
 }
 
-/// Reads an app and its usage in one batch of calls, because a request may send only few batches.
-fn app_with_usage(
-    to: &mut Connection<'_>,
-    id: &str,
-    range: Option<Range>,
-) -> Result<(AppDetail, Option<AppUsage>), Stop> {
-    let app = schedulers::app(to, id);
-    let usage = schedulers::usage::usage(to, id, range);
-    match (app, usage) {
-        (Err(Stop::Calls(mut first)), Err(Stop::Calls(second))) => {
-            first.calls.extend(second.calls);
-            Err(Stop::Calls(first))
-        }
-        // The rest of the page is useful without the graphs.
-        (app, Err(Stop::Refused(_))) => Ok((app?, None)),
-        (app, usage) => Ok((app?, usage?)),
-    }
-}
-
 pub fn one(context: &Context<'_>) -> Result<Response, Stop> {
     let to = &mut Connection::selected(context, Api::Marathon)?;
     let period = period(context);
     let range = period.map(|period| period.range);
-    let app = app_with_usage(to, context.name(0), range);
-    let operations = schedulers::operations::of_app(to, context.name(0));
-    let ((mut view, usage), operations) = match (app, operations) {
-        (Err(Stop::Calls(mut first)), Err(Stop::Calls(second))) => {
-            first.calls.extend(second.calls);
-            return Err(Stop::Calls(first));
-        }
-        (Err(Stop::Refused(missing @ Refusal::NotFound(..))), Ok(_)) => {
+    let AppPage {
+        view,
+        usage,
+        operations,
+    } = match schedulers::app_page(to, context.name(0), range) {
+        Err(Stop::Refused(missing @ Refusal::NotFound(..))) => {
             // An operation links to its subjects as apps, but they can be named volumes.
             let name = format!("/{}", context.name(0).trim_matches('/'));
             let found = named_volumes::matching(to, &name).map_err(Stop::Calls)?;
@@ -373,9 +353,8 @@ pub fn one(context: &Context<'_>) -> Result<Response, Stop> {
                 &name,
             )));
         }
-        (app, operations) => (app?, operations?),
+        page => page?,
     };
-    apps::complete(to, &mut view)?;
     let of_volumes = volumes::read_usage(to, &view.named_volumes, period)?;
     let backups = backups::read(to, &view)?;
     let links = Links::new(context, &view.scheduler);
