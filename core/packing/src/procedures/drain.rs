@@ -106,7 +106,9 @@ impl Survey {
             let task = &self.snapshot.running[index].task;
             let app = self.app(index);
             let fate = match app {
-                // This belongs to an app, but is an idle volume or a task that has just stopped.
+                // A named volume has a placeholder even while a task mounts it.
+                None if self.placeholders.contains(&task.name) => continue,
+                // This task of an app has just stopped.
                 None if applications.contains(&*task.application) => continue,
                 None => Fate::Foreign,
                 Some(app) if app.rules.app.is_bound_to_host() => Fate::HasVolume,

@@ -12,7 +12,7 @@ pub use removal::{HostAgent, Obstacle, Removal};
 use crate::ReadError;
 use crate::cluster::Snapshot;
 use crate::input::{AppRules, read_export};
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
@@ -92,6 +92,8 @@ pub struct Survey {
     snapshot: Snapshot,
     /// For each of [`Snapshot::running`], the index of its app.
     owners: Vec<Option<usize>>,
+    /// The names of those of [`Snapshot::running`] that stand for volumes.
+    placeholders: BTreeSet<String>,
 }
 
 impl Survey {
@@ -131,6 +133,7 @@ impl Survey {
             apps,
             snapshot: state.snapshot,
             owners,
+            placeholders: exported.placeholders,
         })
     }
 

@@ -527,6 +527,16 @@ fn of_drain(
     let verdict = capacity.outage_of_all_tasks(&agents, Outage::Drain);
     let impact = capacity.impact(&agents, Outage::Drain, &verdict);
     let mut answer = RoomAnswer::of(verdict, fits, waits);
+    // The prediction skips apps that run on every agent, and those that have no ready instance.
+    let mut tasks = export.frameworks.iter().flat_map(|one| &one.tasks);
+    let is_bound = |task: &Task| task.resources.has_volumes() || !task.mounts.is_empty();
+    if answer.fits == Some(true)
+        && tasks.any(|task| agents.contains(&task.agent_id) && is_bound(task))
+    {
+        let sentence = "Does not fit: the tasks with volumes wait for their agent. Other agents \
+                        have capacity for the rest.";
+        answer = RoomAnswer::decided(false, sentence.to_owned());
+    }
     answer.add(impact.warnings());
     answer.add(failing_runs(export, &agents));
     Ok(answer)

@@ -1,7 +1,7 @@
 //! Previews the effects of a change.
 
 use super::RoomQuestion;
-use super::{Act, MachineName, TaskName};
+use super::{Act, MachineName, TaskName, reactivate};
 use crate::error::Mismatch;
 use crate::link;
 use crate::model::{Agent, Amounts, Cluster, Framework, host_alone};
@@ -126,9 +126,9 @@ pub(crate) fn preview(act: &Act, cluster: &Cluster) -> Result<Preview, String> {
         Act::Deactivate { agents } => of_agents("Deactivate", agents, cluster, |_| {
             vec!["No new tasks start there. Running tasks are not affected.".to_string()]
         })?,
-        Act::Reactivate { agents } => of_agents("Reactivate", agents, cluster, |_| {
-            vec!["Tasks can start there again.".to_string()]
-        })?,
+        Act::Reactivate { agents } => {
+            of_agents("Reactivate", agents, cluster, reactivate::effects)?
+        }
         Act::MarkGone { agents } => mark_gone(agents, cluster)?,
         Act::Teardown { framework } => teardown(framework_of(framework, cluster)?, cluster),
         Act::ForgetFilters { framework } => {
@@ -234,7 +234,7 @@ fn short(name: &str) -> &str {
 }
 
 /// Lists the names if there are few, or else counts them.
-fn named(names: &[&str], things: &str) -> String {
+pub(super) fn named(names: &[&str], things: &str) -> String {
     match names {
         [one] => short(one).to_string(),
         [first @ .., last] if names.len() <= NAMED => {

@@ -83,7 +83,7 @@ pub fn one(context: &Context<'_>) -> Result<Response, Stop> {
             button("Drain…", Verb::DrainAgents, "start-drain"),
             button("Reactivate…", Verb::ReactivateAgents, "reactivate"),
         ],
-        AgentState::Draining | AgentState::Drained => {
+        AgentState::Drained => {
             vec![button("Reactivate…", Verb::ReactivateAgents, "reactivate")]
         }
         _ => Vec::new(),

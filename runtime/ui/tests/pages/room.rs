@@ -123,3 +123,35 @@ fn a_run_needs_room_now() {
     };
     assert_eq!([fits(2), fits(3)], [Some(true), Some(false)]);
 }
+
+#[test]
+fn each_change_of_a_list_has_its_own_verdict() {
+    let define = |id: &str| json!({ "id": id, "cmd": "x", "cpus": 2, "instances": 1 });
+    let after = |earlier: &[&str], id: &str| {
+        let question = RoomQuestion::App {
+            framework_id: site::framework_id().to_string(),
+            id: id.into(),
+            change: AppQuestion::Define(define(id)),
+        };
+        let earlier = earlier.iter().map(|id| define(id));
+        RoomQuestion::After(earlier.collect(), Box::new(question))
+    };
+    let questions = vec![after(&[], "/a"), after(&["/a"], "/b"), after(&["/b"], "/c")];
+    let answer = RoomQuestion::InOrder(questions).answer(&Site::new(&[5]).export());
+    let verdicts = Vec::from_iter(answer.each.iter().map(|one| one.fits));
+    assert_eq!(verdicts, [Some(true), Some(true), Some(false)]);
+}
+
+#[test]
+fn a_reactivation_promises_tasks_only_where_they_can_start() {
+    let address = "/ui/act?do=reactivate&agent=d3f1-S1&agent=d3f1-S7&agent=d3f1-S12&agent=d3f1-S21";
+    let page = text(&TestRequest::get(address).answer(&sample::cluster(Size::Small)));
+    for wanted in [
+        "Tasks can start on agent-0021 again.",
+        "No task starts on agent-0012 until",
+        "agent-0001 cannot be reactivated: only a drained",
+        "agent-0007 cannot be reactivated: a drain is stopping",
+    ] {
+        assert!(page.contains(wanted), "{page}");
+    }
+}

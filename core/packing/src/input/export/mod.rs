@@ -33,6 +33,8 @@ pub struct Exported {
     pub export: Arc<Export>,
     /// The apps of each scheduler, by the id of its framework.
     pub apps: BTreeMap<String, BTreeMap<PathId, AppRules>>,
+    /// The names of the placeholder tasks that stand for reservations which no task uses.
+    pub placeholders: BTreeSet<String>,
 }
 
 // An export has no floating-point number that can be NaN.
@@ -71,13 +73,20 @@ pub fn read_export(export: Export, labelled: &Snapshot) -> Result<ClusterState, 
         }
     }
     let mut models = ModelNames::default();
+    let mut placeholders = BTreeSet::new();
     for (id, agent) in &export.agents {
         if !matches!(agent.state, AgentState::Unreachable(_)) {
             let machine = machine(&export, id, agent);
             let damaged = |why| ReadError::Mismatch(format!("agent {id}: {why}"));
             let total = agent.total().map_err(damaged)?;
             let mut own = occupants.remove(id).unwrap_or_default();
-            own.extend(pinned_rest(agent, &total, &own, &all_apps));
+            own.extend(pinned_rest(
+                agent,
+                &total,
+                &own,
+                &all_apps,
+                &mut placeholders,
+            ));
             add_agent(&mut state.snapshot, machine, &total, &own, &mut models)?;
         }
     }
@@ -92,6 +101,7 @@ pub fn read_export(export: Export, labelled: &Snapshot) -> Result<ClusterState, 
     state.export = Some(Exported {
         export: Arc::new(export),
         apps: all_apps,
+        placeholders,
     });
     Ok(state)
 }
@@ -214,12 +224,13 @@ fn machine(export: &Export, id: &AgentId, agent: &Agent) -> Machine {
 }
 
 /// Resources that no listed task uses, but that are unavailable to others: anonymous load, and idle
-/// reservations.
+/// reservations. Adds the names of the latter to `placeholders`.
 fn pinned_rest(
     agent: &Agent,
     total: &Resources,
     listed: &[Occupant],
     apps: &BTreeMap<String, BTreeMap<PathId, AppRules>>,
+    placeholders: &mut BTreeSet<String>,
 ) -> Vec<Occupant> {
     let pinned = |name: String, application: Option<Arc<str>>, used| Occupant {
         task: Task {
@@ -249,7 +260,9 @@ fn pinned_rest(
         let id = PathId::of_volume(key);
         let app = id.and_then(|id| apps.values().find_map(|own| own.get(&id)));
         let application = app.map(|app| Arc::clone(&app.application));
-        rest.push(pinned(format!("idle volume {key}"), application, used));
+        let name = format!("idle volume {key}");
+        placeholders.insert(name.clone());
+        rest.push(pinned(name, application, used));
     }
     rest
 }

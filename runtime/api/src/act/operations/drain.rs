@@ -195,3 +195,21 @@ pub fn merge(preview: &mut Preview, own: &Preview, start_first: bool) {
     // The confirmation of a safe drain must not confirm an immediate one.
     preview.expect = fingerprint(&format!("{} {start_first}", preview.expect));
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tepui_capacity::sample::{Access, Cluster, agent_id, app, group, with_mount};
+
+    #[test]
+    fn a_named_volume_is_not_listed_as_a_task() {
+        let mut cluster = Cluster::new(&[4, 4]);
+        let db = with_mount(app("/shop/db", 1, 1.0), "data", Access::Exclusive);
+        cluster.deploy_on(&group("/shop", &[("data", 100)], &[db]), 0);
+        let outlook = Survey::of(cluster.export())
+            .unwrap()
+            .outlook(&[agent_id(0)]);
+        let bound = format!("{}: 1 task (/shop/db).", sentence(Fate::HasVolume));
+        assert_eq!(of_outlook(&outlook).effects, [bound]);
+    }
+}
