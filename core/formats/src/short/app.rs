@@ -44,8 +44,7 @@ impl Expanded {
         let is_short = self.image("/container/docker");
         let has_image = !is_blank(&self.definition["container"]["docker"]["image"]);
         self.port(is_short, current);
-        let has_internal_port = self.definition["container"]["portMappings"][0]["internal"] == true;
-        if is_short && !has_internal_port && is_blank(&self.definition["conventions"]) {
+        if is_short && is_blank(&self.definition["conventions"]) {
             self.put("image", "/conventions", crate::options::INHERIT.into());
         }
         self.health(current);

@@ -51,7 +51,7 @@ fn a_short_app_is_its_long_form() {
             "shop/db": { "source": "shop/db" },
             "shop/key": { "source": "shop/key" },
         },
-        "networks": [{ "mode": "container/bridge" }],
+        "networks": [{ "mode": "container/bridge" }], "conventions": "inherit",
         "healthChecks": [{
             "protocol": "COMMAND", "command": { "value": "pg_isready" }, "delaySeconds": 0,
             "intervalSeconds": 3, "timeoutSeconds": 5, "maxConsecutiveFailures": 10,
