@@ -8,6 +8,7 @@ mod definitions;
 mod discovery;
 mod failover;
 mod grammar;
+mod intents;
 mod jepsen;
 mod marathon;
 mod masters;

@@ -66,7 +66,8 @@ fn a_broken_version_returns_and_a_good_one_is_promoted() {
         code == 1 && errors.contains("remaining definitions"),
         "{errors}"
     );
-    service.api.get("/v2/apps/later").expect(404);
+    let later = service.api.get("/v2/apps/later").expect(200).json();
+    assert_eq!(later["app"]["tasks"], json!([]));
 }
 
 #[test]

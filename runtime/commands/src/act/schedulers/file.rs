@@ -130,7 +130,8 @@ impl File {
         self.definitions.iter().map(|one| one.change.clone())
     }
 
-    /// Warns about each unlikely value, and fails if the file has a mistake.
+    /// Warns about each unlikely value, and fails if the file has a mistake that no scheduler
+    /// would accept. Otherwise it makes no request.
     pub(super) fn check(
         &self,
         session: &mut Session<'_, '_>,
@@ -144,6 +145,21 @@ impl File {
         for line in self.located(session, &unlikely) {
             session.hint(format_args!("WARNING: {line}"));
         }
+        let now = Wall(session.now().0.cast_signed());
+        let mut all = self.definitions.iter();
+        if self.ignored.is_empty() && all.all(|one| one.certain_problems(now).is_empty()) {
+            return Ok(());
+        }
+        self.locate_mistakes(session, of)
+    }
+
+    /// Fails with the line of each mistake in the file, if it has any. It asks the scheduler about
+    /// each doubtful app, so it is for a file that is refused anyway.
+    pub(super) fn locate_mistakes(
+        &self,
+        session: &mut Session<'_, '_>,
+        of: &Scheduler,
+    ) -> Result<(), Failure> {
         let mut mistakes = self.ignored.clone();
         for (index, one) in self.definitions.iter().enumerate() {
             if mistakes.len() >= SHOWN_MAX {
@@ -184,17 +200,27 @@ impl File {
 }
 
 impl Definition {
-    fn problems(&self, session: &mut Session<'_, '_>, of: &Scheduler) -> Vec<Problem> {
+    /// The problems that do not depend on what is deployed.
+    fn certain_problems(&self, now: Wall) -> Vec<Problem> {
         let errors: Vec<Problem> = self.expanded.errors().cloned().collect();
-        if !errors.is_empty() {
-            return errors;
+        if errors.is_empty() && matches!(self.change, Change::PutJob { .. }) {
+            return self.expanded.problems(now);
         }
-        let problems = self.expanded.problems(Wall(session.now().0.cast_signed()));
-        if problems.is_empty() || matches!(self.change, Change::PutJob { .. }) {
+        errors
+    }
+
+    fn problems(&self, session: &mut Session<'_, '_>, of: &Scheduler) -> Vec<Problem> {
+        let now = Wall(session.now().0.cast_signed());
+        let certain = self.certain_problems(now);
+        if !certain.is_empty() {
+            return certain;
+        }
+        let problems = self.expanded.problems(now);
+        if problems.is_empty() {
             return problems;
         }
-        // The scheduler decides: it accepts some updates that would be invalid for a new app. Any
-        // other failure is reported when the change is sent again.
+        // The scheduler decides: it accepts some updates that would be invalid for a new app. The
+        // caller reports any other failure.
         match send::<Planned>(session, &self.change, of, super::dry_run(true)) {
             Err(failure) if failure.code == code::FAILED => problems,
             _ => Vec::new(),

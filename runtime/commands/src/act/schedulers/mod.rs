@@ -2,7 +2,7 @@
 
 mod compose;
 mod file;
-mod moved_domains;
+pub mod flow;
 pub mod notices;
 mod once;
 pub mod queue;
@@ -11,20 +11,17 @@ mod sealing;
 mod unserved;
 mod wait;
 
-use super::{Consent, agree, description, rehearsal, would};
+use super::Consent;
+use super::steps::absolute;
 use crate::failure::{Failure, code};
 use crate::session::Session;
 use crate::text::command;
 use crate::things::schedulers::Scheduler;
-use crate::things::write_json;
 use clap::Args;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-use serde_json::json;
+use flow::{dry_run, make, report, request, send};
 use std::time::Duration;
-use tepui_api::change::{Change, DataEffect, Done, Planned};
+use tepui_api::change::{Change, Done};
 use tepui_api::error::ErrorCode;
-use tepui_api::routes::change::{ChangeOptions, ChangeRequest};
 use tepui_api::schedulers::{AppDetail, DEFINITION_KINDS};
 
 /// Flags of every change of an app or a job.
@@ -40,15 +37,15 @@ pub struct Common {
     /// The file that the definition was read from.
     #[arg(skip)]
     source: Option<String>,
-    /// For a dry run, the definitions that precede this one in its file.
-    #[arg(skip)]
-    earlier: Vec<serde_json::Value>,
     /// Whether to ask even if the change only adds.
     #[arg(skip)]
     always_asks: bool,
     /// The value of `--only_new`, for `tepui run`.
     #[arg(skip)]
     only_new: bool,
+    /// Whether `tepui destroy` must refuse to delete volumes at once.
+    #[arg(skip)]
+    keep_data: bool,
 }
 
 /// The flag of the changes that can separate an app from its data.
@@ -65,7 +62,7 @@ impl StartEmpty {
     fn added_to(&self, common: &Common) -> Common {
         let names = self.start_empty.iter();
         Common {
-            may_start_empty: names.map(|name| super::service::absolute(name)).collect(),
+            may_start_empty: names.map(|name| absolute(name)).collect(),
             ..common.clone()
         }
     }
@@ -224,7 +221,7 @@ pub fn rollback(session: &mut Session<'_, '_>, flags: &Rollback) -> Result<(), F
     let common = flags.data.added_to(&flags.of.common);
     if let Some(version) = flags.earlier.clone() {
         let change = Change::Revert { app, version };
-        return deploy(session, &change, &common, flags.of.deploying).map(drop);
+        return deploy(session, &change, &common, flags.of.deploying);
     }
     let before = view.versions.iter().find(|one| **one < view.app.version);
     let broken = before.filter(|version| view.never_served.contains(version));
@@ -271,10 +268,10 @@ pub fn rollback(session: &mut Session<'_, '_>, flags: &Rollback) -> Result<(), F
 
 pub fn destroy(session: &mut Session<'_, '_>, flags: &Destroy) -> Result<(), Failure> {
     let name = flags.of.app.clone();
-    if flags.keep_data && !flags.wipe && !flags.job {
-        let framework = flags.of.common.of.framework.as_deref();
-        super::volumes::require_retention(session, framework, &name, flags.group)?;
-    }
+    let common = Common {
+        keep_data: flags.keep_data && !flags.wipe,
+        ..flags.of.common.clone()
+    };
     let change = if flags.job {
         Change::DeleteJob { job: name }
     } else if flags.group {
@@ -285,13 +282,12 @@ pub fn destroy(session: &mut Session<'_, '_>, flags: &Destroy) -> Result<(), Fai
             wipe: flags.wipe,
         }
     };
-    of_app(session, &flags.of, &change).map_err(|mut failure| {
+    deploy(session, &change, &common, flags.of.deploying).map_err(|mut failure| {
         if failure.cause == Some(ErrorCode::NotFound) && !flags.job && !flags.group {
             failure.message += " For a group or a project, add --group. For a job, add --job.";
         }
         failure
     })?;
-    let common = &flags.of.common;
     if flags.wipe && !common.consent.dry_run {
         super::volumes::name_others(session, common.of.framework.as_deref(), &flags.of.app);
     }
@@ -323,7 +319,6 @@ fn go_on(session: &mut Session<'_, '_>, flags: &Resume, change: &Change) -> Resu
         &flags.of.common,
         DeployFlags { force, waiting },
     )
-    .map(drop)
 }
 
 pub fn of_job(
@@ -336,17 +331,18 @@ pub fn of_job(
 }
 
 fn of_app(session: &mut Session<'_, '_>, flags: &OfApp, change: &Change) -> Result<(), Failure> {
-    deploy(session, change, &flags.common, flags.deploying).map(drop)
+    deploy(session, change, &flags.common, flags.deploying)
 }
 
 /// Where a command has left a change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 enum Outcome {
-    /// The command did not apply the change, or did not wait for it.
+    /// The command did not wait for the change.
     Open,
     /// No instance had to start.
     Unchanged,
-    AwaitsPromotion,
+    /// The canaries of this app are ready.
+    AwaitsPromotion(String),
     Deployed,
 }
 
@@ -356,176 +352,37 @@ fn deploy(
     change: &Change,
     common: &Common,
     DeployFlags { force, waiting }: DeployFlags,
+) -> Result<(), Failure> {
+    if let Some(done) = make(session, change, common, force)? {
+        await_outcome(session, change, &done, &common.of, waiting)?;
+    }
+    Ok(())
+}
+
+fn await_outcome(
+    session: &mut Session<'_, '_>,
+    change: &Change,
+    done: &Done,
+    of: &Scheduler,
+    waiting: Waiting,
 ) -> Result<Outcome, Failure> {
-    let Some(done) = make(session, change, common, force)? else {
-        return Ok(Outcome::Open);
-    };
     if waiting.no_wait {
         return Ok(Outcome::Open);
     }
-    if done.apps.is_empty() && matches!(change, Change::PutApp { .. } | Change::PutPod { .. }) {
-        let view: AppDetail = session.view(&common.of.path("apps", change.name()))?;
-        wait::unchanged(session, &common.of, &view.app)?;
-    }
-    Ok(
-        match wait::deployment(session, &common.of, &done, waiting)? {
-            true => Outcome::AwaitsPromotion,
-            false if done.apps.is_empty() => Outcome::Unchanged,
-            false => Outcome::Deployed,
-        },
-    )
-}
-
-/// The options of a request for a preview.
-fn dry_run(force: bool) -> ChangeOptions {
-    ChangeOptions {
-        force,
-        dry_run: true,
-        ..ChangeOptions::default()
-    }
-}
-
-/// The body of a request for a change.
-fn request(change: &Change, of: &Scheduler, mut options: ChangeOptions) -> Result<String, Failure> {
-    // A master closes the connection during a larger request, so its answer would be lost.
-    const BYTES_MAX: usize = 1 << 20;
-    options.framework = of.framework.clone().unwrap_or_default();
-    let request = ChangeRequest {
-        change: change.clone(),
-        options,
-    };
-    let body = serde_json::to_string(&request).expect("keys are strings");
-    if body.len() > BYTES_MAX {
-        let why = format!(
-            "{} is too large: it has {} KiB with its aliases and variables replaced, and the \
-             limit is 1 MiB. Remove what it repeats, or split it into several groups",
-            crate::text::plain(change.name()),
-            body.len() >> 10
-        );
-        return Err(Failure::new(code::FAILED, why));
-    }
-    Ok(body)
-}
-
-fn send<T: DeserializeOwned>(
-    session: &mut Session<'_, '_>,
-    change: &Change,
-    of: &Scheduler,
-    options: ChangeOptions,
-) -> Result<T, Failure> {
-    let answer = session.post("change", &request(change, of, options)?);
-    answer.map_err(rejected)
-}
-
-/// The command's failure after the request for a change has failed.
-fn rejected(failure: Failure) -> Failure {
-    match failure.code {
-        // This is not a usage error: the scheduler rejected the change.
-        code::USAGE => Failure::new(code::FAILED, failure.message),
-        _ => failure,
-    }
-}
-
-/// Applies a change after the user confirms it. Returns `None` after a dry run.
-fn make(
-    session: &mut Session<'_, '_>,
-    change: &Change,
-    Common {
-        consent,
-        of,
-        may_start_empty,
-        source,
-        earlier,
-        always_asks,
-        only_new,
-    }: &Common,
-    force: bool,
-) -> Result<Option<Done>, Failure> {
-    let options = ChangeOptions {
-        earlier: earlier.clone(),
-        ..dry_run(force)
-    };
-    let mut planned: Planned = send(session, change, of, options)?;
-    if *only_new {
-        run::require_new(session, change, &planned)?;
-    }
-    match source {
-        _ if !planned.preview.needs_file() => {}
-        Some(file) => planned.preview.rehearse[1].clone_from(file),
-        // The definition was built from the command line, so there is no file to pass to `tepui
-        // rehearse`.
-        None => planned.preview.rehearse.clear(),
-    }
-    if force && !planned.preview.rehearse.is_empty() {
-        planned.preview.rehearse.push("--force".into());
-    }
-    for warning in &planned.hints {
-        session.hint(format_args!("{}", session.shown(warning)));
-    }
-    let preview = &planned.preview;
-    if consent.dry_run && consent.json {
-        report(session, *consent, &planned, "")?;
-    }
-    require_order(session, &planned, may_start_empty)?;
-    if consent.dry_run {
-        if !consent.json {
-            let text = description(session, preview, &would(&preview.title));
-            let rehearsal = rehearsal(session, preview);
-            session.say(format_args!("{text}{rehearsal}"))?;
+    let held = wait::deployment(session, of, done, waiting)?;
+    for (change, part) in change.each().iter().zip(flow::parts_of(done)) {
+        if let Some(how) = &part.failed_before {
+            return Err(wait::still_failed(
+                session,
+                of,
+                &absolute(change.name()),
+                how,
+            ));
         }
-        return super::verdict(preview, *consent).map(|()| None);
     }
-    if !planned.only_adds || *always_asks || session.target.is_protected {
-        agree(session, preview, *consent)?;
-    }
-    let options = ChangeOptions {
-        force,
-        expect: preview.expect.clone(),
-        start_empty: preview.needs_order.clone(),
-        ..ChangeOptions::default()
-    };
-    let done: Done = send(session, change, of, options)?;
-    let text = session.shown(&done.done);
-    match change {
-        // Standard output is reserved for the run's own output.
-        Change::RunJob { .. } if !consent.json => session.hint(format_args!("{text}")),
-        _ => report(session, *consent, &done, &text)?,
-    }
-    // Flush first, so that progress on standard error cannot appear before this line in a log.
-    session.around.out.flush()?;
-    // Without a prompt, the user has not seen the preview.
-    say_data(session, &done.data);
-    Ok(Some(done))
-}
-
-fn say_data(session: &mut Session<'_, '_>, effects: &[DataEffect]) {
-    for effect in effects {
-        session.hint(format_args!("{}", session.shown(&effect.text)));
-    }
-}
-
-/// Refuses a change that would separate an app from its data without the user's explicit order.
-fn require_order(
-    session: &mut Session<'_, '_>,
-    planned: &Planned,
-    may_start_empty: &[String],
-) -> Result<(), Failure> {
-    let Some(refusal) = planned.preview.missing_order(may_start_empty) else {
-        return Ok(());
-    };
-    say_data(session, &planned.data);
-    Err(Failure::new(code::REFUSED, session.shown(&refusal)))
-}
-
-fn report(
-    session: &mut Session<'_, '_>,
-    consent: Consent,
-    view: &impl Serialize,
-    text: &str,
-) -> Result<(), Failure> {
-    if consent.json {
-        write_json(session, json!(view).to_string().as_bytes())
-    } else {
-        session.say(format_args!("{text}"))
-    }
+    Ok(match held {
+        Some(app) => Outcome::AwaitsPromotion(app),
+        None if done.apps.is_empty() => Outcome::Unchanged,
+        None => Outcome::Deployed,
+    })
 }

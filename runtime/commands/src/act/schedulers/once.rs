@@ -184,10 +184,9 @@ fn start(session: &mut Session<'_, '_>, of: &Scheduler, job: &str) -> Outcome<Do
     if session.around.world.interrupts() > 0 {
         return Ok(Err(Failure::new(code::INTERRUPTED, "nothing was started")));
     }
-    let mut body = json!(Change::RunJob { job: job.into() });
-    body["framework"] = json!(of.framework.as_deref().unwrap_or_default());
+    let run = Change::RunJob { job: job.into() };
+    let body = super::request(&run, of, ChangeOptions::default())?;
     let path = format!("{API}change");
-    let body = body.to_string();
     let request = Request {
         // A master that does not answer may still have started the run.
         is_repeatable: false,

@@ -2,10 +2,10 @@
 
 use super::compose::{self, ComposeFlags};
 use super::file::{File, read_bytes};
+use super::flow::{self, Intent};
 use super::once::{self, OnceFlags};
 use super::{
-    Common, DeployFlags, Outcome, StartEmpty, Waiting, deploy, make, report, require_order, send,
-    unserved, wait,
+    Common, DeployFlags, Outcome, StartEmpty, Waiting, await_outcome, make, report, unserved, wait,
 };
 use crate::failure::{Failure, code};
 use crate::files;
@@ -16,8 +16,8 @@ use clap::{ArgGroup, Args};
 use serde_json::{Value, json};
 use std::io::Read;
 use std::path::{Path, PathBuf};
-use tepui_api::change::{Change, Done, Planned};
-use tepui_api::schedulers::Run;
+use tepui_api::change::{Change, Done};
+use tepui_api::schedulers::{Api, Run};
 use tepui_compose::Scope;
 use tepui_project::{Disk, absolute};
 
@@ -105,99 +105,107 @@ fn run_file(session: &mut Session<'_, '_>, path: &Path, flags: &Flags) -> Result
     deploy_file(session, &file, path, flags)
 }
 
-/// Fails if the change replaces a definition.
-pub(super) fn require_new(
-    session: &Session<'_, '_>,
-    change: &Change,
-    planned: &Planned,
-) -> Result<(), Failure> {
-    if planned.only_adds {
-        return Ok(());
+/// One intent for each scheduler, in the order in which they are applied.
+fn intents(changes: Vec<Change>, force: bool) -> Vec<Intent> {
+    let is_job = |change: &Change| change.api() == Api::Chronos;
+    // A job may need an app or a volume that precedes it in the file.
+    let jobs_go_first = changes.is_sorted_by_key(|change| !is_job(change));
+    let (jobs, apps): (Vec<_>, Vec<_>) = changes.into_iter().partition(is_job);
+    let lists = match jobs_go_first {
+        true => [jobs, apps],
+        false => [apps, jobs],
+    };
+    let mut intents: Vec<Intent> = Vec::new();
+    for mut changes in lists {
+        let change = match changes.len() {
+            0 => continue,
+            1 => changes.remove(0),
+            _ => Change::All { changes },
+        };
+        let earlier = intents.iter().flat_map(|intent| intent.change.each());
+        let earlier = earlier.filter_map(Change::definition).cloned().collect();
+        intents.push(Intent {
+            change,
+            force,
+            earlier,
+        });
     }
-    let name = session.shown(change.name());
-    let text = format!("{name} exists already. To update it, use `tepui run`");
-    Err(Failure::new(code::FAILED, text))
+    intents
 }
 
-/// Deploys the definitions in a file, stopping at the first that fails.
+/// Plans all definitions in a file, and applies none unless their schedulers accept all.
 fn deploy_file(
     session: &mut Session<'_, '_>,
     file: &File,
     path: &Path,
     flags: &Flags,
 ) -> Result<(), Failure> {
-    let mut changes: Vec<Change> = file.changes().map(|one| with_user(one, flags)).collect();
-    let moves = super::moved_domains::stage(session, &flags.common.of, &mut changes);
-    let mut common = Common {
+    let changes: Vec<Change> = file.changes().map(|one| with_user(one, flags)).collect();
+    let common = Common {
         source: (path != "-").then(|| path.display().to_string()),
         ..flags.data.added_to(&flags.common)
     };
-    // A mistake in a later definition must not leave half of the file deployed.
-    for later in &changes[1..] {
-        let options = super::dry_run(flags.deploying.force);
-        let planned = send::<Planned>(session, later, &common.of, options).map_err(|failure| {
-            let name = session.shown(later.name());
-            Failure::new(failure.code, format!("{name}: {}", failure.message))
-        })?;
-        if common.only_new {
-            require_new(session, later, &planned)?;
-        }
-        if !common.consent.dry_run
-            && planned
-                .preview
-                .missing_order(&common.may_start_empty)
-                .is_some()
-        {
-            // The hints say how to keep the data.
-            for hint in &planned.hints {
-                session.hint(format_args!("{}", session.shown(hint)));
+    let mut proposals = Vec::new();
+    for intent in intents(changes.clone(), flags.deploying.force) {
+        // The refusal of a list already names its definition.
+        let name = match &intent.change {
+            Change::All { .. } => None,
+            _ if changes.len() == 1 => None,
+            only => Some(session.shown(only.name())),
+        };
+        match intent.plan(session, &common) {
+            Ok(proposal) => proposals.push(proposal),
+            Err(mut failure) => {
+                if failure.code == code::FAILED {
+                    file.locate_mistakes(session, &common.of)?;
+                }
+                if let Some(name) = name {
+                    failure.message = format!("{name}: {}", failure.message);
+                }
+                return Err(failure);
             }
-            require_order(session, &planned, &common.may_start_empty)?;
         }
     }
+    if !flow::confirm(session, &proposals, &common)? {
+        return Ok(());
+    }
+    let waiting = flags.deploying.waiting;
     let mut has_changed = false;
-    let mut verdict = Ok(());
-    for (index, change) in changes.iter().enumerate() {
-        let outcome = match deploy(session, change, &common, flags.deploying) {
-            // A dry run shows all definitions, and ends with the worst verdict.
-            Err(failure) if [code::CANNOT_TELL, code::DOES_NOT_FIT].contains(&failure.code) => {
-                if verdict.is_ok() || failure.code == code::DOES_NOT_FIT {
-                    verdict = Err(failure);
-                }
-                Outcome::Open
-            }
-            outcome => outcome?,
-        };
+    let count = proposals.len();
+    for (index, proposal) in proposals.into_iter().enumerate() {
+        let change = proposal.intent.change.clone();
+        let done = proposal.apply(session, &common)?;
+        let outcome = await_outcome(session, &change, &done, &common.of, waiting)?;
         has_changed |= outcome != Outcome::Unchanged;
-        // Stop if this deployment is waiting for a promotion. Later definitions may depend on the
-        // new version, and rolling it back would not undo them.
-        if outcome == Outcome::AwaitsPromotion && index + 1 < changes.len() + moves.len() {
+        let Outcome::AwaitsPromotion(app) = outcome else {
+            continue;
+        };
+        // The jobs may depend on the new version, and rolling it back would not undo them.
+        if index + 1 < count {
             let text = "the remaining definitions were not deployed: promote, then run the file \
-                     again";
+                        again";
             return Err(Failure::new(code::FAILED, text));
         }
-        if let Change::PutApp { definition }
-        | Change::PutPod { definition }
-        | Change::PutGroup { definition }
-        | Change::PutJob { definition } = change
-            && common.consent.dry_run
-        {
-            common.earlier.push(definition.clone());
+        if has_work_after(&app, &change, &done) {
+            let text = "the remaining definitions are deployed after the promotion";
+            return Err(Failure::new(code::FAILED, text));
         }
     }
-    for (change, text) in moves {
-        session.hint(format_args!("{}", session.shown(&text)));
-        // The scheduler would refuse a dry run, because nothing has been given up.
-        if !common.consent.dry_run {
-            deploy(session, &change, &common, flags.deploying)?;
-            has_changed = true;
-            changes.push(change);
-        }
-    }
-    if !common.consent.dry_run && !flags.deploying.waiting.no_wait {
+    if !waiting.no_wait {
         unserved::warn(session, &common.of, &changes, has_changed);
     }
-    verdict
+    Ok(())
+}
+
+/// Whether a definition after that of `app` has instances to start or to replace.
+fn has_work_after(app: &str, change: &Change, done: &Done) -> bool {
+    let has_app = |change: &Change| {
+        let id = crate::act::steps::absolute(change.name());
+        format!("{app}/").starts_with(&format!("{}/", id.trim_end_matches('/')))
+    };
+    let parts = change.each().iter().zip(flow::parts_of(done));
+    let mut later = parts.skip_while(|(change, _)| !has_app(change)).skip(1);
+    later.any(|(_, part)| !part.apps.is_empty())
 }
 
 pub(super) fn with_user(mut change: Change, flags: &Flags) -> Change {

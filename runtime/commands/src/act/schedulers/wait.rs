@@ -159,16 +159,16 @@ fn is_outage(failure: &Failure) -> bool {
     }
 }
 
-/// Waits for a deployment, and fails unless it succeeds. Returns whether it is waiting for a
-/// promotion.
+/// Waits for a deployment, and fails unless it succeeds. Returns the app for whose promotion it
+/// waits, if any.
 pub fn deployment(
     session: &mut Session<'_, '_>,
     of: &Scheduler,
     done: &Done,
     waiting: Waiting,
-) -> Result<bool, Failure> {
+) -> Result<Option<String>, Failure> {
     let Some(id) = &done.deployment else {
-        return Ok(false);
+        return Ok(None);
     };
     let mut watch = Watch::new(session.now(), waiting.timeout);
     watch.shows_crashes = waiting.shows_crashes;
@@ -182,7 +182,7 @@ pub fn deployment(
             "The canaries are ready. Continue with `{promote}`, or roll back with `{back}`."
         );
         session.hint(format_args!("{}", session.shown(&text)));
-        return Ok(true);
+        return Ok(Some(app));
     }
     // Read the apps to learn the outcome. The scheduler records a deployment's outcome only in its
     // apps, and only if it did not succeed.
@@ -249,7 +249,7 @@ pub fn deployment(
         let text = format!("{problem} ({state}): see `{}`", of.command("apps", name));
         return Err(Failure::new(code::FAILED, text));
     }
-    Ok(false)
+    Ok(None)
 }
 
 /// Whether the app is optional and not working, and no deployment has ended because of that.
@@ -306,12 +306,14 @@ pub fn unchanged(session: &Session<'_, '_>, of: &Scheduler, app: &App) -> Result
     let Some(last) = app.progress.failed_deployment.as_ref().filter(has_failed) else {
         return Ok(());
     };
-    let again = of.command("restart", &app.id);
-    let text = format!(
-        "nothing has changed, and the last deployment {} `{again}` tries again",
-        last.text()
-    );
-    Err(Failure::new(code::FAILED, session.shown(&text)))
+    Err(still_failed(session, of, &app.id, &last.text()))
+}
+
+/// The failure for an unchanged app. `how` completes "the last deployment".
+pub fn still_failed(session: &Session<'_, '_>, of: &Scheduler, app: &str, how: &str) -> Failure {
+    let again = of.command("restart", app);
+    let text = format!("nothing has changed, and the last deployment {how} `{again}` tries again");
+    Failure::new(code::FAILED, session.shown(&text))
 }
 
 /// Waits until a deployment finishes. Returns early with an app's id if the deployment is waiting

@@ -1,39 +1,42 @@
-//! Asks the cluster about a project before anything is built, and finds the Compose key behind each
-//! objection.
+//! Plans a project, and finds the Compose key behind each objection of the cluster.
 
-use super::super::{dry_run, request};
+use super::super::Common;
+use super::super::flow::{Intent, Proposal, dry_run, rejected, request};
 use super::refusal;
 use crate::failure::Failure;
-use crate::session::{API, Session};
-use crate::things::schedulers::Scheduler;
+use crate::session::{API, Session, refused};
 use crate::world::Request;
 use std::io::Read;
-use tepui_api::change::Change;
+use tepui_api::change::{Change, Planned};
 use tepui_api::error::ErrorBody;
-use tepui_api::schedulers::AppsWithAlerts;
 use tepui_compose::Project;
 
 /// The maximum size of a preview or an error.
 const ANSWER_BYTES_MAX: u64 = 4 << 20;
 
-/// Fails if the cluster would refuse `change`, or could not serve it.
-pub(super) fn with_cluster(
-    session: &mut Session<'_, '_>,
-    project: &Project,
-    change: &Change,
-    of: &Scheduler,
-) -> Result<(), Failure> {
-    // `change` has the long form, which lacks the short keys without an effect.
+/// Refuses the short keys without an effect. The cluster gets the long form, which lacks them.
+pub(super) fn refuse_ignored(project: &Project) -> Result<(), Failure> {
     let definition = project.group.clone();
     let ignored = Change::PutGroup { definition }.ignored_keys();
-    if !ignored.is_empty() {
-        let remarks = ignored
-            .iter()
-            .map(|one| project.locate(&one.path, &one.message));
-        return Err(refusal(&Vec::from_iter(remarks)));
+    if ignored.is_empty() {
+        return Ok(());
     }
+    let remarks = ignored
+        .iter()
+        .map(|one| project.locate(&one.path, &one.message));
+    Err(refusal(&Vec::from_iter(remarks)))
+}
+
+/// As [`Intent::plan`], but a refusal names places in the project. Also fails if the cluster could
+/// not serve the project.
+pub(super) fn plan(
+    session: &mut Session<'_, '_>,
+    project: &Project,
+    intent: Intent,
+    common: &Common,
+) -> Result<Proposal, Failure> {
     let path = format!("{API}change");
-    let body = request(change, of, dry_run(true))?;
+    let body = request(&intent.change, &common.of, dry_run(intent.force))?;
     let reply = session.send(&Request::new(&path, Some(&body), Some(session.timeout)))?;
     let mut answer = Vec::new();
     let read = reply.body.take(ANSWER_BYTES_MAX).read_to_end(&mut answer);
@@ -48,32 +51,18 @@ pub(super) fn with_cluster(
         );
         remarks.dedup();
         return Err(match remarks.is_empty() {
-            true => super::super::rejected(crate::session::refused(
-                reply.status,
-                &answer,
-                &session.target.masters,
-            )),
+            true => rejected(refused(reply.status, &answer, &session.target.masters)),
             false => refusal(&remarks),
         });
     }
-    require_balancer(session, project, of)
-}
-
-fn require_balancer(
-    session: &mut Session<'_, '_>,
-    project: &Project,
-    of: &Scheduler,
-) -> Result<(), Failure> {
+    let planned: Planned = session.parsed(&answer)?;
     let mut apps = project.group["apps"].as_array().into_iter().flatten();
-    let Some(index) = apps.position(|app| !app["publish"].is_null()) else {
-        return Ok(());
-    };
-    let path = format!("apps?limit=1&balancers=true&{}", of.query());
-    if session.view::<AppsWithAlerts>(&path)?.balancers != Some(0) {
-        return Ok(());
+    if let Some(index) = apps.position(|app| !app["publish"].is_null())
+        && planned.balancers == Some(0)
+    {
+        let why = "needs a load balancer, and the cluster has none: see `tepui balancer`";
+        let place = format!("/apps({index})/publish(0)");
+        return Err(refusal(&[project.locate(&place, why)]));
     }
-    let why = "needs a load balancer, and the cluster has none: see `tepui balancer`";
-    Err(refusal(&[
-        project.locate(&format!("/apps({index})/publish(0)"), why)
-    ]))
+    Ok(Proposal { intent, planned })
 }

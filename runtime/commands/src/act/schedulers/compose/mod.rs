@@ -7,8 +7,9 @@ mod sources;
 
 pub use flags::ComposeFlags;
 
+use super::flow::{self, Intent};
 use super::run::{Flags, with_user};
-use super::{Common, Outcome, deploy, sealing, unserved, wait};
+use super::{Common, Outcome, await_outcome, sealing, unserved, wait};
 use crate::failure::{Failure, code};
 use crate::session::Session;
 use crate::text::plain;
@@ -76,13 +77,18 @@ pub(super) fn run(
     let unsealed = tepui_compose::sealing::take(&mut project.group, &scope);
     let unsealed = unsealed.map_err(|one| refusal(&[project.locate(&one.path, &one.message)]))?;
     sealing::seal(session, &mut project.group, &unsealed)?;
-    checks::with_cluster(
-        session,
-        &project,
-        &change(&project, flags),
-        &flags.common.of,
-    )?;
+    checks::refuse_ignored(&project)?;
+    let common = Common {
+        // `tepui rehearse` has none of these flags, so it would read another project.
+        source: (flags.compose == ComposeFlags::default()).then(|| path.display().to_string()),
+        always_asks: is_attended,
+        ..flags.data.added_to(&flags.common)
+    };
     if !consent.dry_run && !builds.is_empty() {
+        // A build takes minutes, so a refusal should come before it. A deployment that is in
+        // progress may have ended by then.
+        let intent = Intent::new(change(&project, flags), true);
+        checks::plan(session, &project, intent, &common)?;
         if !consent.yes && !is_attended && !running.members.is_empty() {
             let why = "there is no terminal to confirm the change on: add --yes, or --dry-run";
             return Err(Failure::new(code::REFUSED, why));
@@ -96,16 +102,25 @@ pub(super) fn run(
             project.set_image(&build, &image, digest);
         }
     }
-    let common = Common {
-        // `tepui rehearse` has none of these flags, so it would read another project.
-        source: (flags.compose == ComposeFlags::default()).then(|| path.display().to_string()),
-        always_asks: is_attended,
-        ..flags.data.added_to(&flags.common)
-    };
-    let change = change(&project, flags);
-    let mut deploying = flags.deploying;
-    deploying.waiting.shows_crashes = true;
-    let outcome = deploy(session, &change, &common, deploying)?;
+    deploy(session, &project, &common, flags)
+}
+
+fn deploy(
+    session: &mut Session<'_, '_>,
+    project: &Project,
+    common: &Common,
+    flags: &Flags,
+) -> Result<(), Failure> {
+    let change = change(project, flags);
+    let intent = Intent::new(change.clone(), flags.deploying.force);
+    let proposal = checks::plan(session, project, intent, common)?;
+    if !flow::confirm(session, std::slice::from_ref(&proposal), common)? {
+        return Ok(());
+    }
+    let done = proposal.apply(session, common)?;
+    let mut waiting = flags.deploying.waiting;
+    waiting.shows_crashes = true;
+    let outcome = await_outcome(session, &change, &done, &common.of, waiting)?;
     if outcome == Outcome::Unchanged {
         await_earlier_run(session, flags, project.id())?;
     }
