@@ -53,8 +53,8 @@ pub mod time;
 pub mod view;
 
 pub use answer::{
-    Answer, Context, Entry, FileError, Given, Need, POLICY, Parameters, Part, Place, Refusal,
-    Request, Response, SandboxSearch, ServerCall, ServerKind, Stop, Text, answer, serve,
+    Answer, Context, Entry, FileError, FormKey, Given, Need, POLICY, Parameters, Part, Place,
+    Refusal, Request, Response, SandboxSearch, ServerCall, ServerKind, Stop, Text, answer, serve,
 };
 pub use percent::encoded;
 

@@ -1,12 +1,14 @@
 //! Routes a request and produces its response.
 
 mod context;
+mod form_key;
 mod need;
 mod parameters;
 mod refusal;
 mod response;
 
 pub use context::{Context, json};
+pub use form_key::FormKey;
 pub use need::{
     Entry, FileError, Given, Need, Part, Place, SandboxSearch, ServerCall, ServerKind, Text,
 };
@@ -97,6 +99,11 @@ fn handle(route: &Route, context: &Context<'_>) -> Result<Response, Stop> {
     let object = route.scope.object(context);
     if !context.may(route.verb, &object) {
         return Err(Refusal::Denied(route.verb, object).into());
+    }
+    if matches!(context.request.given, Some(Given::SpentForm)) {
+        let text = "This form was already sent, or has expired, so nothing was changed. To make \
+                    the change again, open a new form.";
+        return Err(Refusal::Rejected(text.to_owned()).into());
     }
     // Without a leader, an empty list would wrongly suggest that nothing is running.
     if context.cluster.about.leader.is_none() && !route.is_known_without_leader() {

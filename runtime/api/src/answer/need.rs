@@ -80,6 +80,8 @@ pub enum Given {
     Planned(Result<Box<Plan>, super::Refusal>),
     Started(Result<crate::routes::act::ActDone, super::Refusal>),
     Cancelled(Result<(), super::Refusal>),
+    /// No need asks for this: the request's [`FormKey`](super::FormKey) may have been used before.
+    SpentForm,
     Why(Result<Why, String>),
     Fit(Result<Fit, String>),
     /// The results of all scheduler calls made for this request so far, in order. Each is a reply,

@@ -2,12 +2,15 @@
 //! change.
 
 use super::Method;
+use super::change::{ChangeOptions, ChangeRequest, Changed, apply_on};
 use crate::act::Preview;
 use crate::answer::{Context, Parameters, Refusal, Stop};
-use crate::change::{Change, Planned};
-use crate::schedulers::editor::{Editor, Subject, Syntax};
-use crate::schedulers::{self, Api, Connection};
+use crate::change::Change;
+use crate::error::Mismatch;
+use crate::schedulers::editor::{self, Editor, Subject, Syntax};
+use crate::schedulers::{self, Api, Connection, absolute};
 use serde::Serialize;
+use serde_json::Value;
 
 /// The editor's state, and the preview of its definition.
 #[derive(Debug, Serialize)]
@@ -21,7 +24,32 @@ pub struct Edited {
     pub next_runs: Vec<String>,
     /// Set if the definition is valid, and the user has asked to review the change.
     #[serde(skip)]
-    pub review: Option<(Change, Preview)>,
+    pub review: Option<Review>,
+    /// The JSON of the stored definition when the form was opened. Empty for a new app or job.
+    #[serde(skip)]
+    pub base: String,
+}
+
+impl Edited {
+    const fn of(editor: Editor, base: String) -> Edited {
+        Edited {
+            editor,
+            problem: String::new(),
+            effects: Vec::new(),
+            next_runs: Vec::new(),
+            review: None,
+            base,
+        }
+    }
+}
+
+/// An edit that the user can confirm. It includes what others have changed meanwhile.
+#[derive(Debug)]
+pub struct Review {
+    pub change: Change,
+    pub preview: Preview,
+    /// The JSON of the stored definition that the change replaces, or empty.
+    pub base: String,
 }
 
 pub fn app(context: &Context<'_>) -> Result<Edited, Stop> {
@@ -34,40 +62,20 @@ pub fn job(context: &Context<'_>) -> Result<Edited, Stop> {
 
 fn define(context: &Context<'_>, api: Api, name: &str) -> Result<Edited, Stop> {
     let to = &mut Connection::selected(context, api)?;
-    let is_sent = context.request.method == Method::Post;
-    let form = Parameters::parse(context.request.body);
     let is_new = name.is_empty();
     let subject = Subject { api, is_new };
-    let syntax = match context.is_json {
-        true => Syntax::Json,
-        false => Syntax::Yaml,
-    };
-    let editor = match api {
-        _ if is_sent => Editor::sent(subject, &form),
-        _ if is_new => Editor::blank(subject, syntax),
-        Api::Marathon => {
-            let version = context.parameters.get("version");
-            let definition = schedulers::definition_at(to, name, version)?;
-            Editor::of_stored_app(subject, definition, syntax)
-        }
-        Api::Chronos => Editor::of(subject, schedulers::job(to, name)?.definition, syntax),
-    };
-    let mut view = Edited {
-        editor,
-        problem: String::new(),
-        effects: Vec::new(),
-        next_runs: Vec::new(),
-        review: None,
-    };
-    if !is_sent {
-        return Ok(view);
+    if context.request.method == Method::Get {
+        return open(context, to, subject, name);
     }
-    let (change, mut planned) = match check(context, to, api, &view.editor) {
+    let form = Parameters::parse(context.request.body);
+    let mut view = Edited::of(Editor::sent(subject, &form), form.get("base").to_owned());
+    let is_review = form.get("step") == "review";
+    let (review, next_runs) = match check(context, to, api, &view, is_review) {
         Ok(checked) => checked,
         // Keep the user's text, even if the scheduler is briefly unavailable.
         Err(Stop::Refused(refusal)) => {
             view.problem = match (&refusal, refusal.form_problem()) {
-                (Refusal::Forbidden(text), _) => text.clone(),
+                (Refusal::Forbidden(text) | Refusal::Rejected(text), _) => text.clone(),
                 (_, Some(text)) => text.to_string(),
                 (_, None) => return Err(refusal.into()),
             };
@@ -75,30 +83,105 @@ fn define(context: &Context<'_>, api: Api, name: &str) -> Result<Edited, Stop> {
         }
         Err(stop) => return Err(stop),
     };
-    planned.preview.add_room(context)?;
-    let mut preview = planned.preview;
-    preview.effects.splice(0..0, planned.hints);
-    view.effects.clone_from(&preview.effects);
-    view.next_runs = planned.next_runs;
-    if form.get("step") == "review" {
-        preview.page = change.page(to.scheduler(), planned.only_adds);
-        view.review = Some((change, preview));
+    view.effects.clone_from(&review.preview.effects);
+    view.next_runs = next_runs;
+    if is_review {
+        view.review = Some(review);
     }
     Ok(view)
 }
 
+fn open(
+    context: &Context<'_>,
+    to: &mut Connection<'_>,
+    subject: Subject,
+    name: &str,
+) -> Result<Edited, Stop> {
+    let syntax = match context.is_json {
+        true => Syntax::Json,
+        false => Syntax::Yaml,
+    };
+    if subject.is_new {
+        return Ok(Edited::of(Editor::blank(subject, syntax), String::new()));
+    }
+    let mut definition = stored(to, subject.api, name)?;
+    let base = definition.to_string();
+    let version = context.parameters.get("version");
+    if subject.api == Api::Marathon && !version.is_empty() {
+        definition = editor::editable_app(schedulers::definition_at(to, name, version)?);
+    }
+    Ok(Edited::of(Editor::of(subject, definition, syntax), base))
+}
+
+/// The current definition of an app or a job.
+fn stored(to: &mut Connection<'_>, api: Api, name: &str) -> Result<Value, Stop> {
+    Ok(match api {
+        Api::Marathon => editor::editable_app(schedulers::definition_at(to, name, "")?),
+        Api::Chronos => schedulers::job(to, name)?.definition,
+    })
+}
+
+fn put(api: Api, definition: Value) -> Change {
+    match api {
+        Api::Marathon => Change::put_app_or_group(definition),
+        Api::Chronos => Change::PutJob { definition },
+    }
+}
+
+/// Previews the edit. Also returns the next runs of a job.
 fn check(
     context: &Context<'_>,
     to: &mut Connection<'_>,
     api: Api,
-    editor: &Editor,
-) -> Result<(Change, Planned), Stop> {
-    let definition = editor.definition.clone().map_err(Refusal::Invalid)?;
-    let change = match api {
-        Api::Marathon => Change::put_app_or_group(definition),
-        Api::Chronos => Change::PutJob { definition },
+    view: &Edited,
+    is_review: bool,
+) -> Result<(Review, Vec<String>), Stop> {
+    let mut definition = view.editor.definition.clone().map_err(Refusal::Invalid)?;
+    let mut notices = Vec::new();
+    let mut new_base = String::new();
+    if !view.base.is_empty() {
+        let damaged = |_| Refusal::Invalid(String::from("The form is damaged. Open it again."));
+        let base: Value = serde_json::from_str(&view.base).map_err(damaged)?;
+        let opened = put(api, base.clone());
+        // With another name, the form makes a copy.
+        if absolute(put(api, definition.clone()).name()) == absolute(opened.name()) {
+            match stored(to, api, opened.name()) {
+                Ok(current) => {
+                    notices = editor::merge(api, &mut definition, &base, &current);
+                    new_base = current.to_string();
+                }
+                Err(Stop::Refused(Refusal::NotFound(..))) => notices.push(String::from(
+                    "Warning: somebody else has removed it since you opened the form. This \
+                     creates it again.",
+                )),
+                Err(stop) => return Err(stop),
+            }
+        }
+    }
+    let request = ChangeRequest {
+        change: put(api, definition),
+        options: ChangeOptions {
+            force: true,
+            dry_run: true,
+            ..ChangeOptions::default()
+        },
     };
-    change.allowed(context)?;
-    let planned = change.plan(to, true)?.planned;
-    Ok((change, planned))
+    let Changed::Planned(mut planned) = apply_on(context, &request, to)? else {
+        unreachable!("a dry run changes nothing");
+    };
+    // The plan's basis must be that of the definition which was merged.
+    if is_review && !new_base.is_empty() {
+        let latest = stored(to, api, request.change.name())?.to_string();
+        if latest != new_base {
+            return Err(Refusal::Rejected(Mismatch::Outdated.text().to_owned()).into());
+        }
+    }
+    notices.append(&mut planned.hints);
+    planned.preview.effects.splice(0..0, notices);
+    let review = Review {
+        change: request.change,
+        preview: planned.preview,
+        base: new_base,
+    };
+    Ok((review, planned.next_runs))
 }

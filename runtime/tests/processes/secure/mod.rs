@@ -14,6 +14,7 @@ mod company_ca;
 mod daily;
 mod first_start;
 mod following;
+mod forms;
 mod gate;
 mod hosts;
 mod lockout;

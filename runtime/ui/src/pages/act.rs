@@ -36,6 +36,7 @@ const SHOWN: &[&str] = &[
     "expect",
     "typed",
     "confirmed",
+    "key",
 ];
 
 /// A link to the preview of a variant of the change.

@@ -8,7 +8,7 @@ use tepui_api::query::{ListRequest, Problem};
 use tepui_api::rights::{Object, Verb};
 use tepui_api::time::Moment;
 use tepui_api::view::OperationRow;
-use tepui_api::{Context, Request};
+use tepui_api::{Context, FormKey, Request};
 
 static NOTHING: LazyLock<Cluster> = LazyLock::new(Cluster::default);
 
@@ -32,6 +32,8 @@ pub struct Frame<'a> {
     pub assets: &'static str,
     /// The addresses of all masters. Each of them serves the same web UI.
     pub masters: Vec<&'a str>,
+    /// For the field `key` of a form that changes something.
+    pub key: FormKey,
     request: &'a Request<'a>,
     cluster: &'a Cluster,
 }
@@ -73,6 +75,7 @@ impl<'a> Frame<'a> {
             json: plain(json),
             path: plain(format!("{}{query}{}", request.path, request.query)),
             assets: assets::directory(),
+            key: FormKey::new(context),
             masters: cluster
                 .masters
                 .iter()

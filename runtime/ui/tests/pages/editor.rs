@@ -1,8 +1,9 @@
 //! The editor's fields mean what the same words mean in a file.
 
 use crate::TestRequest;
-use crate::schedulers::{encoded, exchange, send};
+use crate::schedulers::{encoded, exchange, hidden, send};
 use serde_json::{Value, json};
+use tepui_api::FormKey;
 use tepui_api::sample::{self, Size};
 use tepui_api::schedulers::{Call, Reply};
 
@@ -73,4 +74,49 @@ fn a_stored_app_with_default_strategies_can_get_a_volume() {
     let shares = ["minimumHealthCapacity", "maximumOverCapacity"];
     let shares = shares.map(|key| app["upgradeStrategy"][key].as_f64());
     assert_eq!(shares, [Some(0.25), Some(0.0)]);
+}
+
+#[test]
+fn no_edit_gives_a_new_app_the_conventions_of_mesos() {
+    let long_volume = r#"{"containerPath":"/a","hostPath":"/b","mode":"RO"}"#;
+    let of_docker = r#"{"id":"new","container":{"docker":{"image":"web"}}}"#;
+    let with_port = "id: new\nimage: web\nport: 80\n";
+    let with_volume = edit("id: new\n", "volumes", long_volume);
+    for view in [
+        edit(with_volume["text"].as_str().unwrap(), "image", "web"),
+        edit(of_docker, "volumes", long_volume),
+        edit(with_port, "mapped", "80 443"),
+        edit(with_port, "was-mapped", "80"),
+    ] {
+        let documents = tepui_documents::read(view["text"].as_str().unwrap().as_bytes()).unwrap();
+        let app = tepui_formats::apps(&documents[0]).unwrap().remove(0);
+        assert_eq!(app.conventions, None, "{}", view["text"]);
+    }
+}
+
+#[test]
+fn an_image_goes_with_a_container_port_in_json_too() {
+    for definition in [r#"{"id":"new"}"#, "id: new\n"] {
+        let with_image = edit(definition, "image", "web");
+        let view = edit(with_image["text"].as_str().unwrap(), "port", "80");
+        assert_eq!(view["problem"], "");
+        let mappings = &app_of(&view)["container"]["portMappings"];
+        assert_eq!(mappings[0]["containerPort"], 80);
+    }
+}
+
+#[test]
+fn every_form_that_changes_something_has_a_new_key() {
+    let cluster = sample::cluster(Size::Small);
+    for address in [
+        "/ui/change?do=restart&app=/shop/web",
+        "/ui/act?do=deactivate&agent=d3f1-S1",
+        "/ui/secrets/set",
+        "/ui/principals/add",
+        "/ui/tokens/add",
+    ] {
+        let key = || FormKey::in_form(&hidden(&TestRequest::get(address).answer(&cluster)));
+        assert!(key().is_some(), "{address}");
+        assert_ne!(key(), key());
+    }
 }

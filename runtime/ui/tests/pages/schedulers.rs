@@ -348,7 +348,7 @@ fn the_editor_merges_the_fields_that_changed_into_the_json() {
     let wanted = json!({
         "id": "/shop/web", "cpus": 4, "env": { "A": "1\u{200d}" }, "killSelection": "OLDEST_FIRST",
         "portDefinitions": [{ "port": 2, "name": "b" }], "mem": 64,
-        "container": { "type": "DOCKER", "docker": { "image": "nginx" } },
+        "image": "nginx",
         "constraints": [["rack", "LIKE", "a:b"], ["hostname", "UNIQUE"]],
     });
     let (review, changes) = send(TestRequest::post(

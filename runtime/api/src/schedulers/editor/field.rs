@@ -159,9 +159,6 @@ impl Field {
                 set(definition, &["autoscale", "sleepAfterSeconds"], Value::Null);
             }
             ("deadline", true) => set(definition, &["rollout", "autoRevert"], Value::Null),
-            ("image", false) if definition["container"]["type"].is_null() => {
-                set(definition, &["container", "type"], json!("DOCKER"));
-            }
             _ => {}
         }
         if removes {

@@ -6,6 +6,7 @@
 
 mod field;
 mod forms;
+mod merge;
 mod short;
 mod volumes;
 mod yaml;
@@ -132,6 +133,38 @@ fn parse(text: &str, syntax: Syntax) -> Result<Value, String> {
     }
 }
 
+/// An app or a pod as its scheduler returns it, without the defaults that an edit can change. They
+/// would contradict the edit.
+pub(crate) fn editable_app(mut definition: Value) -> Value {
+    if let Ok(stored) = tepui_formats::apps(&definition) {
+        for path in DEPENDENT_SETTINGS {
+            let mut without = definition.clone();
+            field::set(&mut without, path, Value::Null);
+            if tepui_formats::apps(&without).is_ok_and(|read| read == stored) {
+                definition = without;
+            }
+        }
+    }
+    definition
+}
+
+/// Adds to `edited` what others have changed between `base`, which the form was opened with, and
+/// `current`. Returns sentences about those changes.
+pub(crate) fn merge(api: Api, edited: &mut Value, base: &Value, current: &Value) -> Vec<String> {
+    if merge::is_same(Some(base), Some(current)) {
+        return Vec::new();
+    }
+    let long = short::expanded(api, edited);
+    let sides = merge::Sides {
+        base: Some(base),
+        edited: Some(&long),
+        current: Some(current),
+    };
+    let mut others = merge::OthersChanges::default();
+    *edited = others.merge("", sides).unwrap_or_else(|| json!({}));
+    others.sentences()
+}
+
 impl Editor {
     /// Creates an editor for a new app or job.
     pub fn blank(subject: Subject, syntax: Syntax) -> Editor {
@@ -139,21 +172,6 @@ impl Editor {
             Api::Marathon => json!({ "instances": 1, "cpus": 0.1, "mem": 128 }),
             Api::Chronos => json!({ "cpus": 0.1, "mem": 128 }),
         };
-        Editor::of(subject, definition, syntax)
-    }
-
-    /// Creates an editor for an app or a pod as its scheduler returns it, with all defaults. Those
-    /// that an edit can change are left out, or they would contradict the edit.
-    pub fn of_stored_app(subject: Subject, mut definition: Value, syntax: Syntax) -> Editor {
-        if let Ok(stored) = tepui_formats::apps(&definition) {
-            for path in DEPENDENT_SETTINGS {
-                let mut without = definition.clone();
-                field::set(&mut without, path, Value::Null);
-                if tepui_formats::apps(&without).is_ok_and(|read| read == stored) {
-                    definition = without;
-                }
-            }
-        }
         Editor::of(subject, definition, syntax)
     }
 
@@ -205,7 +223,7 @@ impl Editor {
         };
         fields.retain(|one| one.value != one.was);
         for changed in &fields {
-            short::write(changed, &mut definition, subject.api, syntax);
+            short::write(changed, &mut definition, subject.api);
         }
         let mut editor = Editor::of(subject, definition, syntax);
         // Keep the user's comments and layout, unless a page would replace some characters.

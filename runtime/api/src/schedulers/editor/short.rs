@@ -1,8 +1,8 @@
 //! Connects the form's fields, most of which point into a definition's long form, with short keys
 //! such as `image` and `port`.
 
+use super::Filled;
 use super::field::{Field, Kind};
-use super::{Filled, Syntax};
 use crate::schedulers::Api;
 use crate::schedulers::pods::is_pod;
 use serde_json::Value;
@@ -62,12 +62,14 @@ pub(super) fn read(field: &Field, definition: &Value, long: &Value) -> String {
 
 /// Writes an edit into the definition. Its short keys stay, unless one of them would contradict the
 /// edit.
-pub(super) fn write(edit: &Filled, definition: &mut Value, api: Api, syntax: Syntax) {
-    let is_bare = syntax == Syntax::Yaml && definition.get("container").is_none();
-    if edit.field.name == "image" && (is_bare || definition.get("image").is_some()) {
+pub(super) fn write(edit: &Filled, definition: &mut Value, api: Api) {
+    let long = expanded(api, definition);
+    // A first image gets the short key. The long form would choose Docker Engine or Mesos'
+    // conventions, and no `port` could go with it.
+    let is_short = definition.get("image").is_some() || long.pointer(edit.field.pointer).is_none();
+    if edit.field.name == "image" && is_short {
         return IMAGE.write(definition, &edit.value);
     }
-    let long = expanded(api, definition);
     if !is_direct(edit.field, definition, &long) {
         *definition = long;
     }

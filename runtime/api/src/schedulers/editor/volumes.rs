@@ -76,7 +76,9 @@ pub(super) fn write(definition: &mut Value, text: &str) {
         }
         long.push(entry);
     }
-    if !long.is_empty() && definition["container"]["type"].is_null() {
+    // Beside an image, a container's type has a default, which a volume must not change.
+    let container = &definition["container"];
+    if !long.is_empty() && container["type"].is_null() && container["docker"].is_null() {
         set(definition, &["container", "type"], json!("MESOS"));
     }
     set(definition, &LONG, long.into());

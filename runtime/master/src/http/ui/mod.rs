@@ -11,6 +11,7 @@ pub mod audit;
 mod disks;
 pub mod errors;
 mod files;
+mod forms;
 mod forward;
 mod login;
 mod mirror;
@@ -210,7 +211,7 @@ async fn answer_under(master: &MasterHttp, leader: &LeaderView, asked: &UiReques
         LeaderView::Unknown => without_leader(master, asked).await,
         LeaderView::ThisMaster => match terminal::addressed(asked) {
             Some(id) => terminal::input(asked, id).await,
-            None => lead(master, asked).await,
+            None => forms::lead_once_per_form(master, asked).await,
         },
     }
 }

@@ -42,8 +42,14 @@ pub fn job(context: &Context<'_>) -> Result<Response, Stop> {
 fn show(context: &Context<'_>, api: Api, thing: &str, view: &Edited) -> Result<Response, Stop> {
     let to = Connection::selected(context, api)?;
     let links = Links::new(context, to.scheduler());
-    if let Some((change, preview)) = &view.review {
-        return Ok(change::form(&links, change, 200, preview, None));
+    if let Some(review) = &view.review {
+        let confirmation = change::Confirmation {
+            change: &review.change,
+            preview: &review.preview,
+            base: &review.base,
+            mismatch: None,
+        };
+        return Ok(change::form(&links, &confirmation));
     }
     let title = match context.parameters.get(thing) {
         "" => format!("New {thing}"),

@@ -46,6 +46,7 @@ struct Shared {
     problems: super::problems::Latest,
     notifications: crate::notify::Shared,
     refusals: Refusals,
+    forms: super::forms::Forms,
     cluster: RwLock<Option<Cluster>>,
     /// When the mirror was last used. `None` while it is empty.
     used: Mutex<Option<Instant>>,
@@ -104,6 +105,10 @@ impl Mirror {
     #[must_use]
     pub fn refusals(&self) -> &Refusals {
         &self.0.refusals
+    }
+
+    pub(super) fn forms(&self) -> &super::forms::Forms {
+        &self.0.forms
     }
 
     /// The state of the failover capacity checks.
