@@ -1,4 +1,4 @@
-//! The views of apps and jobs, and the questions that ask `tepui service` and `tepui cron` for them.
+//! The views of apps and jobs, which the master gets from `tepui service` and `tepui cron`.
 //!
 //! The master does not interpret the schedulers' stored state: they build the views, and send them
 //! by the [`protocol`]. Any process that can reach the master can register as such a scheduler, so

@@ -5,6 +5,7 @@ use crate::{TestRequest, text};
 use serde_json::{Value, json};
 use tepui_api::model::Cluster;
 use tepui_api::sample::{self, Size};
+use tepui_api::schedulers::secrets::{ListSecretUses, SecretUse, SecretUses, UserKind};
 use tepui_api::schedulers::{Call, Reply};
 use tepui_api::{Answer, Given, Need, Response, ServerCall};
 
@@ -116,35 +117,31 @@ fn a_page_names_the_servers_that_it_could_not_read() {
 }
 
 #[test]
-fn an_unfinished_submission_is_a_user_of_its_secrets() {
-    let with_queue = |asked: &ServerCall| match asked.call.path.as_str() {
-        "/scheduler/queue?status=waiting,running&offset=0&limit=1000" => {
-            let submission = json!({ "id": 4711, "secrets": ["shop/db"] });
-            Ok(ok(&json!({ "total": 1, "submissions": [submission] })))
-        }
-        _ => reply(asked),
+fn the_users_of_a_secret_link_to_their_pages() {
+    let cluster = sample::cluster(Size::Well);
+    let user = |kind, name: &str| SecretUse {
+        secret: String::from("shop/db"),
+        kind,
+        name: name.into(),
+        is_certificate: false,
     };
-    let asked = TestRequest::get("/ui/secrets");
-    let (page, _) = exchange(asked, &sample::cluster(Size::Well), with_queue);
-    let page = String::from_utf8_lossy(&page.body);
-    assert!(page.contains("/ui/queue/4711?framework="), "{page}");
-}
-
-#[test]
-fn users_of_a_secret_are_found_beyond_the_first_thousand_jobs() {
-    let with_jobs = |asked: &ServerCall| match asked.call.path.as_str() {
-        "/scheduler/status?offset=0&limit=1000" => Ok(ok(&json!({ "total": 1001, "jobs": [] }))),
-        "/scheduler/status?offset=1000&limit=1000" => {
-            let job = json!({ "name": "last", "secrets": ["shop/db"] });
-            Ok(ok(&json!({ "total": 1001, "jobs": [job] })))
+    for is_complete in [true, false] {
+        let with_users = |asked: &ServerCall| {
+            let uses = vec![
+                user(UserKind::App, "/shop/web"),
+                user(UserKind::Job, "last"),
+                user(UserKind::Submission, "4711"),
+            ];
+            let answer = |_: ListSecretUses| Some(SecretUses { uses, is_complete });
+            sample::answer(&asked.call, answer).map_or_else(|| reply(asked), Ok)
+        };
+        let (page, _) = exchange(TestRequest::get("/ui/secrets?q=LAST"), &cluster, with_users);
+        let page = text(&page);
+        for link in ["apps/shop%2Fweb", "jobs/last", "queue/4711"] {
+            assert!(page.contains(&format!("/ui/{link}?framework=")), "{page}");
         }
-        _ => reply(asked),
-    };
-    let asked = TestRequest::get("/tepui/v1/secrets?q=LAST");
-    let (view, _) = exchange(asked, &sample::cluster(Size::Well), with_jobs);
-    let view: Value = serde_json::from_slice(&view.body).unwrap();
-    assert_eq!(view["items"][0]["used_by"][0]["name"], "last", "{view}");
-    assert_eq!(view["warning"], "");
+        assert_eq!(page.contains("may have more users"), !is_complete);
+    }
 }
 
 #[test]

@@ -1,11 +1,12 @@
-//! Tests the graphs on an app's page.
+//! Tests the graphs on an app's page, and how many calls the pages about apps need.
 
 use crate::crawl::check;
 use crate::html::read;
-use crate::schedulers::exchange;
+use crate::schedulers::{exchange, send};
 use crate::{TestRequest, text};
+use std::cell::Cell;
 use tepui_api::sample::{self, NOW, Size};
-use tepui_api::schedulers::{Call, Reply};
+use tepui_api::schedulers::{Call, ShowAppPage};
 use tepui_usage_history::{
     AppSeries, AppUsage, Fit, InstanceUsage, Mark, Range, Requested, Resource, Values, Verdict,
 };
@@ -60,19 +61,14 @@ fn leaking(range: Range) -> AppUsage {
     }
 }
 
-/// The page of `/shop/db`, which needs the most batches of calls.
-fn page(query: &str, status: u16) -> String {
+/// The page of `/shop/db`.
+fn page(query: &str) -> String {
     let reply = |call: &Call| {
-        if !call.path.starts_with("/v2/usage") {
-            return sample::reply(call);
-        }
-        let is_day = call.path.ends_with("range=day");
-        let usage = leaking(if is_day { Range::Day } else { Range::Hour });
-        Reply {
-            status,
-            total: None,
-            body: serde_json::to_vec(&usage).unwrap(),
-        }
+        let mut reply = sample::reply(call);
+        sample::edit(call, &mut reply, |asked: ShowAppPage, page| {
+            page.usage = Some(leaking(asked.range.unwrap_or(Range::Hour)));
+        });
+        reply
     };
     let address = format!("/ui/apps/shop%2Fdb?{query}");
     let cluster = sample::cluster(Size::Well);
@@ -84,7 +80,7 @@ fn page(query: &str, status: u16) -> String {
 
 #[test]
 fn a_leak_of_minutes_fills_the_graph_and_is_named() {
-    let page = page("", 200);
+    let page = page("");
     for wanted in [
         "aria-current=\"true\">5 min<",
         "Memory keeps growing: by 22 MiB in 2 min.",
@@ -108,10 +104,33 @@ fn a_leak_of_minutes_fills_the_graph_and_is_named() {
 
 #[test]
 fn the_period_and_the_instance_can_be_chosen() {
-    assert!(page("range=1d", 200).contains("viewBox=\"0 0 287 500\""));
-    assert!(page("range=never", 200).contains("viewBox=\"0 0 20 500\""));
-    let one = page(&format!("task={}", tepui_api::encoded(HOSTILE)), 200);
+    assert!(page("range=1d").contains("viewBox=\"0 0 287 500\""));
+    assert!(page("range=never").contains("viewBox=\"0 0 20 500\""));
+    let one = page(&format!("task={}", tepui_api::encoded(HOSTILE)));
     assert!(one.contains("Usage of") && !one.contains("class=\"g-app\""));
-    assert!(page("task=other", 200).contains("no history of other alone"));
-    assert!(page("", 500).contains("The scheduler reports no usage"));
+    assert!(page("task=other").contains("no history of other alone"));
+    let (without, _) = send(TestRequest::get("/ui/apps/shop%2Fdb"));
+    assert!(text(&without).contains("The scheduler reports no usage"));
+}
+
+#[test]
+fn a_page_asks_one_question() {
+    let cluster = sample::cluster(Size::Well);
+    for address in [
+        "/ui/apps",
+        "/ui/apps/shop%2Fsearch",
+        "/ui/group?id=/shop",
+        "/ui/deployments",
+        "/ui/define/app?app=/shop/web",
+        "/tepui/v1/apps?balancers=true&volumes=true",
+        "/tepui/v1/apps/shop%2Fdb?changes=true",
+    ] {
+        let calls = Cell::new(0);
+        let reply = |call: &Call| {
+            calls.update(|count| count + 1);
+            sample::reply(call)
+        };
+        let (page, _) = exchange(TestRequest::get(address), &cluster, reply);
+        assert_eq!((page.status, calls.get()), (200, 1), "{address}");
+    }
 }
