@@ -45,6 +45,7 @@ const SWARMS: &[&str] = &[
     "sim/schedulers/scenarios/operator/steps.yaml",
     "sim/schedulers/scenarios/operator/teams.yaml",
     "sim/schedulers/scenarios/operator/volumes.yaml",
+    "sim/schedulers/scenarios/operator/whole_site.yaml",
     "sim/schedulers/scenarios/services/adaptive.yaml",
     "sim/schedulers/scenarios/services/adaptive_long.yaml",
     "sim/schedulers/scenarios/services/calm.yaml",

@@ -5,9 +5,11 @@ mod jobs;
 mod network;
 pub mod operator;
 mod services;
+pub mod site;
 mod successor;
 mod tenure;
 
+use site::{Preset, Simulated};
 use tepui_sim::framework::Schedulers;
 
 /// Adds this package's logics, by the names under which scenarios start them. A new name also goes
@@ -26,4 +28,5 @@ pub fn add_to(schedulers: Schedulers) -> Schedulers {
         .with_replicated::<services::Deployers>("services")
         .with_replicated::<operator::SiteOperator>("site")
         .with_replicated::<operator::MountingJobs>("site_jobs")
+        .with_replicated::<Simulated<{ Preset::WholeSite as usize }>>("whole_site")
 }

@@ -21,6 +21,7 @@ pub const CHECKS: &[&str] = &[
     "site",
     "site_jobs",
     "teams",
+    "whole_site",
 ];
 
 /// The shell command that runs scenarios with [`CHECKS`].

@@ -1,7 +1,6 @@
 //! What is around the ACME client: CAs that fail and limit their clients, DNS records, the load
 //! balancers' answers to challenges, and the masters' secrets.
 
-use super::Context;
 use super::requests::pick;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -12,8 +11,10 @@ use tepui_acme::{
     OrderStatus, Refusal, Renewal, Reply,
 };
 use tepui_core::rng::Rng;
+use tepui_core::scheduler::replicated::Replicated;
 use tepui_core::time::Wall;
 use tepui_services::{Acme, Services, Validity};
+use tepui_sim::replicated::Context;
 
 pub(super) const BALANCER: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
 /// The scheduler's host has no route to this address, but the CA has.
@@ -198,7 +199,7 @@ impl World {
     }
 
     /// Lets a second pass, in which load balancers may reload, and records and CAs may change.
-    pub fn on_tick(&mut self, cx: &Context<'_>, leader: &Services) {
+    pub fn on_tick(&mut self, cx: &Context<'_, impl Replicated>, leader: &Services) {
         if cx.is_stored() && self.rng.chance(1, 2) {
             self.reload(leader);
         }
@@ -242,14 +243,14 @@ impl World {
         }
     }
 
-    fn is_unlucky(&mut self, cx: &Context<'_>, out_of: u64) -> bool {
+    fn is_unlucky(&mut self, cx: &Context<'_, impl Replicated>, out_of: u64) -> bool {
         !cx.is_healed() && self.rng.chance(self.trouble, out_of)
     }
 
     /// Executes a call that is not for the scheduler. `None` if it gets no response.
     pub fn execute(
         &mut self,
-        cx: &Context<'_>,
+        cx: &Context<'_, impl Replicated>,
         session: &mut Session,
         call: &Call,
     ) -> Option<Result<Reply, Error>> {
@@ -288,7 +289,7 @@ impl World {
 
     fn use_secrets(
         &mut self,
-        cx: &Context<'_>,
+        cx: &Context<'_, impl Replicated>,
         session: &mut Session,
         call: &Call,
     ) -> Result<Reply, Error> {
@@ -351,7 +352,7 @@ impl World {
 
     fn answer(
         &mut self,
-        cx: &Context<'_>,
+        cx: &Context<'_, impl Replicated>,
         session: &mut Session,
         call: &CaCall,
     ) -> Result<Reply, Error> {
@@ -422,7 +423,7 @@ impl World {
 
     fn advance(
         &mut self,
-        cx: &Context<'_>,
+        cx: &Context<'_, impl Replicated>,
         session: &mut Session,
         call: &CaCall,
         thumbprint: &str,
@@ -481,7 +482,7 @@ impl World {
         }))
     }
 
-    fn issue(&mut self, cx: &Context<'_>, epoch: u64) -> Issued {
+    fn issue(&mut self, cx: &Context<'_, impl Replicated>, epoch: u64) -> Issued {
         let mut from = cx.wall();
         // The CA's clock is so wrong that the certificate is due at once.
         if self.is_unlucky(cx, 300) {

@@ -162,6 +162,7 @@ fn each_field_setting_and_request_is_drawn_or_has_a_reason() {
         "sim/checks/src/services",
         "sim/checks/src/operator/simulated",
         "sim/checks/src/network",
+        "sim/checks/src/site",
         "sim/workloads/src/sharing/apps",
     ];
     let apps = Generators::new("apps", &sources);

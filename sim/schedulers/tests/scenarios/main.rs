@@ -4,6 +4,7 @@ mod hosts;
 mod inputs;
 mod programs;
 mod requests;
+mod site;
 mod waits;
 
 use tepui_sim::check;

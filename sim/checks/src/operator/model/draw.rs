@@ -138,6 +138,13 @@ impl Operator {
         self.groups.push((4, Operator::change_marks));
     }
 
+    /// Makes some of the kinds of orders that were added so far two or four times as frequent.
+    pub fn vary_weights(&mut self) {
+        for (weight, _) in &mut self.groups {
+            *weight *= [1, 1, 2, 4][self.rng.below(4) as usize];
+        }
+    }
+
     /// Chooses whether the site's file has a step.
     #[must_use]
     pub fn with_step(self, has_step: bool) -> Operator {

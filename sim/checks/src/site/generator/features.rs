@@ -1,0 +1,199 @@
+//! What a run consists of. The scenario decides some of it, and the seed the rest.
+
+use super::script::Script;
+use crate::operator::model::APPS_ROLE;
+use crate::site::hosts::Faults;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tepui_core::resources::Role;
+use tepui_core::rng::Rng;
+use tepui_services::{Config, Reclaim, VolumeLimits};
+
+/// A choice of features.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Preset {
+    /// The seed chooses among the features of `Operator` and `Site`, and weights their orders.
+    WholeSite,
+    /// The operator's apps.
+    Operator,
+    /// The group with named volumes, and all operations.
+    Site,
+    /// Apps whose backups go to a place outside the cluster.
+    Place,
+    /// A greedy team beside another one.
+    Teams,
+}
+
+impl Preset {
+    /// In the order of their numbers.
+    pub const ALL: [Preset; 5] = [
+        Preset::WholeSite,
+        Preset::Operator,
+        Preset::Site,
+        Preset::Place,
+        Preset::Teams,
+    ];
+}
+
+/// The settings that a scenario can change. The seed of [`Preset::WholeSite`] chooses those that
+/// are `None`. See [`Features`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Settings {
+    pub preset: Option<Preset>,
+    every: Duration,
+    host_weight: Option<u64>,
+    routing: Option<bool>,
+    backups: Option<bool>,
+    steps: Option<bool>,
+    /// No seed chooses this, because it needs a queue in the scenario.
+    sharing: bool,
+    #[serde(skip)]
+    pub script: Option<Script>,
+}
+
+impl Default for Settings {
+    fn default() -> Settings {
+        Settings {
+            preset: None,
+            every: Duration::from_secs(1),
+            host_weight: None,
+            routing: None,
+            backups: None,
+            steps: None,
+            sharing: false,
+            script: None,
+        }
+    }
+}
+
+impl Settings {
+    pub fn with_script(script: Script) -> Settings {
+        Settings {
+            script: Some(script),
+            ..Settings::default()
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Features {
+    /// The operator has apps and a pod with volumes of their own, canaries, and an app on every
+    /// agent.
+    pub apps: bool,
+    /// These apps use the cluster network and domains.
+    pub routing: bool,
+    /// The volumes of these apps are backed up.
+    pub backups: bool,
+    /// The operator mostly lets the apps with backups run, so that these accumulate.
+    pub accumulates_backups: bool,
+    /// The operator marks the roles `batch` and `services` as preemptible.
+    pub sharing: bool,
+    /// The operator has a group with named volumes, and starts all kinds of operations.
+    pub named_volumes: bool,
+    /// The apps and the group have a step, and dependencies.
+    pub steps: bool,
+    /// See [`Preset::Place`].
+    pub place: bool,
+    /// See [`Preset::Teams`].
+    pub teams: bool,
+    /// Whether the seed makes some kinds of orders more frequent.
+    pub is_weighted: bool,
+    /// The mean time between two orders.
+    pub every: Duration,
+    /// How frequent the operations about hosts are. With 3, they are as frequent as the others.
+    pub host_weight: u64,
+    /// The chance of a blow in each phase of an operation, in sixteenths.
+    pub aim_rate: u64,
+    /// Whether operations about hosts start only in a quiet cluster, so that they must succeed.
+    pub is_patient: bool,
+    /// How long the volumes of destroyed apps are kept.
+    pub keep_volumes: Duration,
+    /// The limit on the size of the group's volumes.
+    pub limit_mib: Option<u64>,
+}
+
+impl Features {
+    pub fn draw(preset: Preset, settings: &Settings, rng: &mut Rng) -> Features {
+        let is_drawn = preset == Preset::WholeSite;
+        let (apps, named_volumes) = match preset {
+            Preset::WholeSite => match rng.below(6) {
+                0 => (true, false),
+                1 => (false, true),
+                _ => (true, true),
+            },
+            _ => (preset == Preset::Operator, preset == Preset::Site),
+        };
+        let mut switch = |set: Option<bool>| set.unwrap_or_else(|| is_drawn && rng.chance(1, 2));
+        let routing = switch(settings.routing) && apps;
+        let backups = switch(settings.backups) && apps;
+        let steps = switch(settings.steps);
+        let host_weight = match settings.host_weight {
+            Some(weight) => weight,
+            None if is_drawn => [1, 1, 3, 8][rng.below(4) as usize],
+            None => 1,
+        };
+        let keep_seconds = match preset {
+            Preset::Place | Preset::Teams => 3_600,
+            _ if rng.chance(if apps { 2 } else { 1 }, 6) => 0,
+            _ => 30,
+        };
+        // The operations of the group need time, unless orders about the apps come in between.
+        let slowness = if !apps && rng.chance(1, 2) { 2 } else { 1 };
+        Features {
+            apps,
+            routing,
+            backups,
+            accumulates_backups: backups && rng.chance(if named_volumes { 1 } else { 2 }, 3),
+            sharing: settings.sharing && apps,
+            named_volumes,
+            steps,
+            place: preset == Preset::Place,
+            teams: preset == Preset::Teams,
+            is_weighted: is_drawn,
+            every: settings.every * slowness,
+            host_weight,
+            aim_rate: [0, 2, 4, 8][rng.below(4) as usize],
+            is_patient: rng.chance(1, 2),
+            keep_volumes: Duration::from_secs(keep_seconds),
+            limit_mib: (named_volumes && rng.chance(1, 5)).then_some(70),
+        }
+    }
+
+    /// Whether an operator gives random orders, and removes everything at the end.
+    pub fn has_operator(&self) -> bool {
+        self.apps || self.named_volumes
+    }
+
+    pub fn faults(&self) -> Faults {
+        Faults {
+            // The teams' limits allow only for the time that the other team takes.
+            loses_results: !self.teams,
+            breaks_transfers: self.apps,
+            troubles_backups: self.accumulates_backups,
+        }
+    }
+
+    pub fn config(&self) -> Config {
+        let mut config = Config {
+            role: Role::new(APPS_ROLE).expect("it is a role"),
+            launch_timeout: Duration::from_secs(30),
+            min_uptime: Duration::from_secs(1),
+            keep_volumes: self.keep_volumes,
+            reclaim: Reclaim::Never,
+            // Keep the range small, because each check restores a scheduler, and restoring builds a
+            // list of all free ports.
+            service_ports: 10_000..=10_099,
+            volume_limits: VolumeLimits {
+                each_mib: self.limit_mib,
+                groups: BTreeMap::new(),
+            },
+            ..Config::default()
+        };
+        if self.named_volumes {
+            config.drain = Duration::from_millis(300);
+        }
+        config
+    }
+}

@@ -1,0 +1,421 @@
+//! One simulated site around the app scheduler. `docs/site.md` lists its features and invariants.
+//!
+//! | part | job |
+//! |---|---|
+//! | [`hosts`] | what really is on the hosts, and their faults |
+//! | [`generator`] | switches features on, and draws orders |
+//! | [`driver`] | turns orders into requests, sends them, repeats them, and records the answers |
+//! | [`invariants`] | the checks, of which each run has all that apply |
+
+mod driver;
+mod generator;
+mod hosts;
+mod invariants;
+
+pub use driver::overview::overview;
+pub use generator::apps::{definition, is_broken};
+pub(crate) use generator::features::Preset;
+pub use generator::script::{Script, services_of};
+
+use crate::operator::model::{APPS_ROLE, Ledger, Order, Owner, Verdict};
+use driver::Driver;
+use driver::watched::{Call, Watched};
+use generator::Generator;
+use generator::features::{Features, Settings};
+use hosts::{CALL_TOKEN, Certificates, Hosts, Trouble};
+use invariants::Checks;
+use invariants::group::tracked::Tracked;
+use invariants::group::{duties, marks, tasks};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use tepui_core::ids::AgentId;
+use tepui_core::message::operator::Request as MasterRequest;
+use tepui_core::model::FrameworkInfo;
+use tepui_core::procedure::Phase;
+use tepui_core::resources::Role;
+use tepui_core::rng::Rng;
+use tepui_core::scheduler::replicated::Failure;
+use tepui_services::{
+    Answer, Config, Event, Output, Probe, ProbeOutcome, ProbeResult, Reply, Request, Response,
+    Services,
+};
+use tepui_sim::replicated::{ClusterEvent, Cue, Intervention, Process, Users};
+use tepui_sim_workloads::network::POLL_TOKEN;
+
+type Context<'a> = tepui_sim::replicated::Context<'a, Watched>;
+
+/// The name that a scenario with named volumes must give the scheduler. Aimed faults and the
+/// users of the job scheduler find it by that name.
+const NAME: &str = "site";
+
+/// The interval at which the hosts are compared with what the leader shows.
+const LOOK_EVERY: Duration = Duration::from_millis(300);
+
+/// How long the operator waits at the end for the work that is due.
+const QUIET_FOR: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    Random,
+    /// All faults are healed. The operator returns the hosts to service, and has been idle since
+    /// this time.
+    Repairing(Duration),
+    /// The operator has been removing everything since this time.
+    Removing(Duration),
+}
+
+#[derive(Debug)]
+enum Wake {
+    Look,
+    Order,
+    Blow(String, Phase),
+    /// The leading master fails, if this operation still runs.
+    Failover(String),
+    Give(Box<Order>),
+}
+
+/// The parts of a run, and the record of its orders, which the generator and the checks share.
+#[derive(Debug)]
+pub(crate) struct Site {
+    features: Features,
+    rng: Rng,
+    stage: Stage,
+    wakes: BTreeMap<u64, Wake>,
+    last_token: u64,
+    hosts: Hosts,
+    generator: Generator,
+    driver: Driver,
+    /// The client of the CA, if the run orders certificates.
+    certificates: Option<Certificates>,
+
+    /// What the orders allow to happen to the volumes of the operator's apps.
+    ledger: Ledger,
+    /// The operations about hosts, and about the volumes of the group.
+    operations: BTreeMap<String, Tracked>,
+    /// When another operation last used an agent.
+    other_operations_at: Duration,
+    host_records_written: u64,
+    marks: BTreeMap<AgentId, marks::History>,
+    directory: tasks::Directory,
+    /// How long each duty of the group has been due and possible.
+    duties: BTreeMap<duties::Duty, Duration>,
+    /// When an order last changed each app or volume of the group, or something in its set.
+    ordered_at: BTreeMap<Owner, Duration>,
+    /// The same, but deployments count until they end.
+    changed_at: BTreeMap<Owner, Duration>,
+    /// The named volumes that an app or an operation may have written to.
+    maybe_written: BTreeSet<Owner>,
+    rescued_at: Option<Duration>,
+    /// The running operations that a leader has loaded from a backup of the masters.
+    rescued_operations: Vec<String>,
+    was_torn_down: bool,
+}
+
+fn enforce(cx: &mut Context<'_>, verdict: Verdict) {
+    if let Err((invariant, found)) = verdict {
+        cx.violate(invariant, found);
+    }
+}
+
+fn services<'a>(cx: &Context<'a>) -> Option<&'a Services> {
+    cx.leader()?.services()
+}
+
+impl Site {
+    fn new(features: Features, script: Option<&Script>, rng: Rng) -> Site {
+        Site {
+            stage: Stage::Random,
+            wakes: BTreeMap::new(),
+            last_token: 0,
+            hosts: Hosts::new(features.faults(), rng.fork("hosts")),
+            generator: Generator::new(&features, script, &rng),
+            driver: Driver::default(),
+            certificates: features.teams.then(|| Certificates::new(rng.fork("ca"))),
+            ledger: Ledger::new(features.keep_volumes),
+            operations: BTreeMap::new(),
+            other_operations_at: Duration::ZERO,
+            host_records_written: 0,
+            marks: BTreeMap::new(),
+            directory: tasks::Directory::default(),
+            duties: BTreeMap::new(),
+            ordered_at: BTreeMap::new(),
+            changed_at: BTreeMap::new(),
+            maybe_written: BTreeSet::new(),
+            rescued_at: None,
+            rescued_operations: Vec::new(),
+            was_torn_down: false,
+            features,
+            rng,
+        }
+    }
+
+    fn wake_after(&mut self, cx: &mut Context<'_>, wait: Duration, wake: Wake) {
+        self.last_token += 1;
+        self.wakes.insert(self.last_token, wake);
+        cx.wake_after(wait, self.last_token);
+    }
+
+    /// Call this first in each callback that judges something.
+    fn notice_faults(&mut self, cx: &Context<'_>) {
+        if self.hosts.weather.notice_faults(cx) {
+            self.spoil_all();
+        }
+    }
+
+    fn observe_hosts(&mut self, cx: &Context<'_>) {
+        for host in self.hosts.weather.observe(cx) {
+            self.disturb_host(&host, cx.now());
+        }
+    }
+
+    /// Does the work that is due at regular intervals, before the checks look at its results.
+    fn tick(&mut self, cx: &mut Context<'_>) {
+        self.wake_after(cx, LOOK_EVERY, Wake::Look);
+        self.observe_hosts(cx);
+        self.hosts.disturb_backups(cx);
+        self.driver.repeat_lost(cx);
+        self.watch_clone(cx);
+        let Some(leader) = services(cx) else {
+            if cx.leader().is_some() {
+                // A rescue has replaced its entries.
+                cx.abdicate();
+            }
+            return;
+        };
+        self.hosts.drive_agents(cx, true);
+        if self.features.named_volumes {
+            self.attend_uploads(cx);
+            self.hosts.balance(cx);
+        }
+        if self.features.apps {
+            self.attend_copies(cx, leader);
+        }
+        if let Some(certificates) = &mut self.certificates {
+            certificates.drive(cx, leader);
+        }
+        self.act(cx, leader);
+    }
+
+    fn on_probe(&self, cx: &mut Context<'_>, term: u64, probe: Probe) {
+        let id = probe.id;
+        let process = self.hosts.processes.get(&id.task_id);
+        let is_healthy = process.is_some_and(|one| one.is_healthy(cx.now()));
+        let outcome = match is_healthy && cx.reaches(&id.task_id) {
+            true => ProbeOutcome::Response(Response {
+                status: 200,
+                ..Response::default()
+            }),
+            false => ProbeOutcome::Failed("The connection was refused.".into()),
+        };
+        cx.request_in(term, Call::of(Request::Probed(ProbeResult { id, outcome })));
+    }
+
+    fn on_event(&mut self, cx: &mut Context<'_>, event: &Event) {
+        self.hosts.network.on_event(cx, event);
+        match event {
+            Event::TransfersChanged => self.hosts.on_transfers_changed(),
+            Event::Registered { .. } => self.hosts.weather.on_new_subscriber(cx.now()),
+            _ => {}
+        }
+    }
+
+    fn on_leader(&mut self, cx: &mut Context<'_>) {
+        self.hosts.weather.on_new_subscriber(cx.now());
+        self.hosts.network.plan_poll(cx);
+        if cx.leader().is_some_and(|one| one.is_rescued)
+            && let Some(((leader, now), framework_id)) =
+                services(cx).zip(cx.leader_now()).zip(cx.framework_id())
+        {
+            cx.intervene(Intervention::RestoredFromBackup(framework_id.clone()));
+            self.rescued_at = Some(cx.now());
+            let loaded = driver::view::operations_of(leader, now).into_iter();
+            let ids = loaded.map(|one| one.view.procedure.id.to_string());
+            self.rescued_operations = ids.collect();
+            if let Some(vault) = &mut self.generator.vault {
+                vault.on_rescued(cx, &self.hosts);
+            }
+        }
+    }
+
+    /// Records that the masters have answered a direct order about an agent.
+    fn on_direct_answer(&mut self, request: &MasterRequest, now: Duration) {
+        let (MasterRequest::DrainAgent { agent_id, .. }
+        | MasterRequest::DeactivateAgent { agent_id }
+        | MasterRequest::ReactivateAgent { agent_id }
+        | MasterRequest::MarkAgentGone { agent_id }) = request
+        else {
+            return;
+        };
+        let weather = &mut self.hosts.weather;
+        if let Some(index) = weather.asked.iter().position(|id| id == agent_id) {
+            weather.asked.remove(index);
+        }
+        if let Some(host) = weather.host_of(agent_id.as_str()) {
+            self.disturb_host(&host, now);
+        }
+    }
+
+    fn on_healed(&mut self, cx: &mut Context<'_>) {
+        self.stage = Stage::Repairing(cx.now());
+        self.hosts.place.is_down = false;
+        // The healing starts them.
+        for host in self.hosts.weather.rows() {
+            if !host.is_running {
+                self.disturb_host(&host.name, cx.now());
+            }
+        }
+    }
+}
+
+/// The users of a site. `PRESET` is the [`Preset`] that a scenario gets unless it names one.
+#[derive(Debug)]
+pub(crate) struct Simulated<const PRESET: usize> {
+    site: Site,
+    checks: Checks,
+}
+
+impl<const PRESET: usize> Users for Simulated<PRESET> {
+    type Logic = Watched;
+    type Settings = Settings;
+
+    fn new(settings: &Settings, rng: Rng) -> Self {
+        let preset = settings.preset.unwrap_or(Preset::ALL[PRESET]);
+        let features = Features::draw(preset, settings, &mut rng.fork("features"));
+        Simulated {
+            checks: Checks::that_apply_to(&features),
+            site: Site::new(features, settings.script.as_ref(), rng),
+        }
+    }
+
+    fn config(&self) -> Config {
+        self.site.features.config()
+    }
+
+    fn describe(&self, info: &mut FrameworkInfo) {
+        info.roles = vec![Role::new(APPS_ROLE).expect("it is a role")];
+        info.capabilities.task_killing_state = true;
+        info.capabilities.long_running = true;
+    }
+
+    fn on_wake(&mut self, cx: &mut Context<'_>, token: u64) {
+        let Simulated { site, checks } = self;
+        site.notice_faults(cx);
+        site.hosts.clear_replaced_disks();
+        match site.wakes.remove(&token) {
+            None if token == CALL_TOKEN => site.hosts.complete_call(cx),
+            None if token == POLL_TOKEN => site.hosts.network.poll(cx),
+            None => site.begin(cx),
+            Some(Wake::Look) => {
+                site.tick(cx);
+                checks.run(site, cx, &|check, site, cx| check.on_look(site, cx));
+            }
+            Some(Wake::Order) => {
+                if site.plan_next_order(cx) {
+                    checks.run(site, cx, &|check, site, cx| check.before_order(site, cx));
+                    site.give_next(cx);
+                }
+            }
+            Some(Wake::Blow(id, phase)) => site.strike(cx, &id, phase),
+            Some(Wake::Failover(id)) => site.fail_over_during(cx, &id),
+            Some(Wake::Give(order)) if site.stage == Stage::Random => site.give(cx, *order),
+            Some(Wake::Give(_)) => {}
+        }
+        checks.catch_up(site, cx);
+    }
+
+    fn on_answer(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: u64,
+        result: Result<Option<Answer>, Failure>,
+    ) {
+        let Simulated { site, checks } = self;
+        // A leader whose entries a rescue has replaced answers nothing.
+        let result = result.and_then(|answer| answer.ok_or(Failure::UnknownOutcome));
+        if let Ok(Ok(Reply::BackupJobs(jobs))) = result {
+            return site.hosts.on_backup_jobs(cx, id, jobs);
+        }
+        if let Some(certificates) = &mut site.certificates {
+            certificates.on_answer(cx, id, &result);
+        }
+        let answer = result.ok();
+        if let Some(sent) = site.on_answer(cx, id, answer.as_ref())
+            && let Some(answer) = &answer
+        {
+            checks.run(site, cx, &|check, site, cx| {
+                check.on_answer(site, cx, &sent, answer)
+            });
+        }
+    }
+
+    fn on_output(&mut self, cx: &mut Context<'_>, term: u64, output: Output) {
+        let Simulated { site, checks } = self;
+        match output {
+            Output::Probe(probe) => site.on_probe(cx, term, probe),
+            Output::Event(_, event) => {
+                site.on_event(cx, &event);
+                checks.run(site, cx, &|check, site, _| check.on_event(site, &event));
+            }
+        }
+    }
+
+    fn on_leader(&mut self, cx: &mut Context<'_>, _term: u64) {
+        let Simulated { site, checks } = self;
+        site.on_leader(cx);
+        checks.run(site, cx, &|check, site, cx| check.on_leader(site, cx));
+    }
+
+    fn on_handled(&mut self, cx: &mut Context<'_>) {
+        let Simulated { site, checks } = self;
+        site.notice_faults(cx);
+        checks.run(site, cx, &|check, site, cx| check.on_step(site, cx));
+        site.hosts.follow_transfers(cx);
+    }
+
+    fn on_process_start(&mut self, cx: &mut Context<'_>, process: &Process) {
+        let Simulated { site, checks } = self;
+        site.notice_faults(cx);
+        let are_doomed = site.running().any(|one| one.trouble == Trouble::Crashes);
+        site.hosts.start_app(cx, process, are_doomed);
+        checks.catch_up(site, cx);
+    }
+
+    fn on_process_end(&mut self, cx: &mut Context<'_>, process: &Process, status: Option<i32>) {
+        let Simulated { site, checks } = self;
+        site.hosts.network.on_process_end(cx, process);
+        site.hosts.end_process(process, status);
+        checks.catch_up(site, cx);
+    }
+
+    fn on_cue(&mut self, cx: &mut Context<'_>, cue: Cue<'_>) {
+        let Simulated { site, checks } = self;
+        site.notice_faults(cx);
+        if let Cue::Signalled(task_id) = cue {
+            site.hosts.signal(task_id);
+            checks.catch_up(site, cx);
+        }
+    }
+
+    fn on_cluster(&mut self, cx: &mut Context<'_>, event: ClusterEvent<'_>) {
+        let Simulated { site, checks } = self;
+        site.notice_faults(cx);
+        checks.run(site, cx, &|check, site, cx| {
+            check.on_cluster(site, cx, event)
+        });
+        match event {
+            ClusterEvent::Stored => {}
+            ClusterEvent::Answered(request, _) => site.on_direct_answer(request, cx.now()),
+            ClusterEvent::OtherStarted(process) => site.hosts.start_job(cx, process),
+            ClusterEvent::OtherEnded(process) => site.hosts.end_process(process, None),
+        }
+        checks.catch_up(site, cx);
+    }
+
+    fn on_healed(&mut self, cx: &mut Context<'_>) {
+        self.site.on_healed(cx);
+    }
+
+    fn missing(&self, cx: &Context<'_>) -> Option<String> {
+        self.checks.at_end(&self.site, cx)
+    }
+}
