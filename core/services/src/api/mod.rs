@@ -21,6 +21,7 @@ mod task;
 mod transfer;
 mod views;
 mod volume;
+mod volume_change;
 
 pub use adaptive::{Control, FailedDeployment, LoadView, Outcome, Phase, RolloutView, Traffic};
 pub use backup::{
@@ -67,4 +68,8 @@ pub use views::{
 pub use volume::{
     Absence, AbsenceKind, DataWarning, Deletion, DeletionCause, Retention, StrayView, VolumeState,
     VolumeView,
+};
+pub use volume_change::{
+    CHANGED_VOLUMES_MAX, ProcedureControl, Successor, VolumeChange, VolumeCondition, VolumeCopy,
+    VolumeEffect,
 };

@@ -2,6 +2,7 @@
 
 use super::{Change, Changed, Control, DeploymentId, Error, Reply, Request};
 use crate::definition::{PathId, Version};
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec;
@@ -46,6 +47,8 @@ pub enum Command {
     Cancel(DeploymentId),
     /// Resets the backoff of an app.
     ResetDelay(PathId),
+    /// Changes volumes or backups. Only a recovery defines something: the app of its volumes.
+    Volumes(super::VolumeChange),
 }
 
 /// When changes may cancel the deployments that lock their apps. A rollback always may.
@@ -192,6 +195,8 @@ pub enum Effect {
     Promote(PathId),
     /// Resets the backoff of an app.
     ResetDelay(PathId),
+    /// An effect of [`Command::Volumes`], which has no other kind.
+    Volume(Box<super::VolumeEffect>),
 }
 
 /// How many tasks an app has during a rolling update.

@@ -161,6 +161,17 @@ impl VolumeWork {
         matches!(self, VolumeWork::Restore { from, .. } if !from.is_uploaded())
     }
 
+    /// The id of the backup that the user has chosen for a restore.
+    pub(crate) fn backup_id(&self) -> Option<&str> {
+        match self {
+            VolumeWork::Restore {
+                from: RestoreSource::Backup(id),
+                ..
+            } => Some(id),
+            _ => None,
+        }
+    }
+
     /// The app or named volume that the work is about. `None` if the key of a move names neither.
     #[must_use]
     pub fn app(&self) -> Option<PathId> {
@@ -229,7 +240,7 @@ pub struct UnusedResources {
 }
 
 /// What a procedure would do. An order that names these choices does exactly that, or is refused.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumePlan {
     /// The agent of the new volumes.
     pub target: AgentId,
@@ -248,7 +259,7 @@ pub struct VolumePlan {
 }
 
 /// One new volume of a [`VolumePlan`].
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlannedCopy {
     /// The app or named volume that gets the data.
     pub app: PathId,
@@ -261,7 +272,7 @@ pub struct PlannedCopy {
 }
 
 /// An attached volume that a procedure replaces.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplacedVolume {
     /// The volume's key.
     pub key: Arc<str>,
@@ -278,7 +289,7 @@ pub struct ReplacedVolume {
 }
 
 /// Something about a [`VolumePlan`] that may surprise the user.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PlanWarning {
     /// The target has another instance of the app, on the volume with this key.
     SharesHost(Arc<str>),

@@ -4,7 +4,8 @@ use super::record::{Ending, Record};
 use super::{Procedures, Rewrite, Running, refusal};
 use crate::Writes;
 use crate::api::{
-    Answer, CopyFailure, Error, Event, Output, ProcedureRequest, RefusalReason, Reply, UPLOAD_LEASE,
+    Answer, CopyFailure, Error, Event, Output, ProcedureControl, ProcedureRequest, RefusalReason,
+    Reply, UPLOAD_LEASE,
 };
 use crate::definition::{Definition, PathId};
 use crate::deployments::Deployments;
@@ -17,7 +18,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 use tepui_core::ids::{AgentId, TaskId};
-use tepui_core::procedure::{Outcome, Phase, ProcedureId};
+use tepui_core::procedure::{Outcome, Phase, Procedure, ProcedureId};
 use tepui_core::time::{Now, Time};
 
 /// The interval at which the master is asked about the agents of running procedures. It reports a
@@ -264,16 +265,36 @@ impl Procedures {
         self.record(id).ok_or_else(missing)
     }
 
-    fn cancel(&mut self, id: &ProcedureId, turn: &mut Turn<'_>) -> Result<(), Error> {
+    /// Refuses an order that does not suit the phase of the procedure, which it returns otherwise.
+    pub fn check_control(
+        &self,
+        id: &ProcedureId,
+        control: ProcedureControl,
+    ) -> Result<&Procedure, Error> {
         let record = self.existing(id)?;
-        if record.has_swapped() {
-            let message = format!(
-                "the operation {id} cannot be cancelled, because {} already has the new volume.{}",
-                record.subject(),
-                record.way_back()
-            );
-            return Err(refusal(RefusalReason::Conflict, message));
-        }
+        let is_uploading = self.position(id).is_some() && record.common.phase == Phase::Uploading;
+        let message = match control {
+            ProcedureControl::Abandon if !record.common.is_running() => return Ok(&record.common),
+            ProcedureControl::Cancel | ProcedureControl::Abandon if record.has_swapped() => {
+                format!(
+                    "the operation {id} cannot be cancelled, because {} already has the new volume.{}",
+                    record.subject(),
+                    record.way_back()
+                )
+            }
+            // A client may repeat the report of its upload.
+            ProcedureControl::Renew | ProcedureControl::Uploaded
+                if !record.is_uploaded && !is_uploading =>
+            {
+                format!("the operation {id} is not waiting for an upload")
+            }
+            _ => return Ok(&record.common),
+        };
+        Err(refusal(RefusalReason::Conflict, message))
+    }
+
+    fn cancel(&mut self, id: &ProcedureId, turn: &mut Turn<'_>) -> Result<(), Error> {
+        self.check_control(id, ProcedureControl::Cancel)?;
         // A procedure that has ended before its swap has nothing left to undo.
         if let Some(index) = self.position(id) {
             let ending = Ending {
@@ -300,19 +321,9 @@ impl Procedures {
     /// The procedure that waits for its client. `None` if the client has reported its upload
     /// before, so that a repeated request is harmless.
     fn awaiting_upload(&mut self, id: &ProcedureId) -> Result<Option<&mut Running>, Error> {
-        let record = self.existing(id)?;
-        if record.is_uploaded {
-            return Ok(None);
-        }
-        match self.position(id) {
-            Some(index) if record.common.phase == Phase::Uploading => {
-                Ok(Some(&mut self.running[index]))
-            }
-            _ => {
-                let message = format!("the operation {id} is not waiting for an upload");
-                Err(refusal(RefusalReason::Conflict, message))
-            }
-        }
+        self.check_control(id, ProcedureControl::Renew)?;
+        let running = self.position(id).map(|index| &mut self.running[index]);
+        Ok(running.filter(|running| !running.record.is_uploaded))
     }
 
     fn on_transferred(

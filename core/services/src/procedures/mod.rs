@@ -133,7 +133,7 @@ fn refusal(reason: RefusalReason, message: String) -> Error {
 }
 
 /// An agent's name, in a form that commands accept.
-fn place(agent: &Agent) -> String {
+pub fn place(agent: &Agent) -> String {
     match agent.port {
         AGENT_PORT => agent.hostname.clone(),
         port => format!("{}:{port}", agent.hostname),

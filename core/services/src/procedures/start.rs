@@ -5,8 +5,10 @@ use super::interface::conflict_with;
 use super::plan::{self, Planned};
 use super::record::{DataOrigin, Ending, Hold, Record, SourceVolume, VolumePair};
 use super::scratch::ScratchWork;
-use super::{Procedures, Running, Scope, Turn, refusal};
-use crate::api::{Answer, PlannedCopy, ProcedureOrder, RefusalReason, Reply, VolumeWork};
+use super::{Host, Procedures, Running, Scope, Turn, refusal};
+use crate::api::{
+    Answer, Error, PlannedCopy, ProcedureOrder, RefusalReason, Reply, VolumePlan, VolumeWork,
+};
 use crate::definition::PathId;
 use crate::service::VolumeHosts;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -15,25 +17,40 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use tepui_core::procedure::{Kind, Outcome, Phase, Procedure, RUNNING_MAX, TIMEOUT_MAX};
-use tepui_core::time::Time;
+use tepui_core::time::{Now, Time};
 
 impl Procedures {
-    pub(super) fn start(&mut self, order: &ProcedureOrder, turn: &mut Turn<'_>) -> Answer {
+    /// Whether an order repeats an earlier start. Fails if another procedure has its id.
+    pub fn has_started(&self, order: &ProcedureOrder) -> Result<bool, Error> {
         let id = &order.start.id;
-        let kind = order.work.kind();
+        let Some(Record { common, .. }) = self.record(id) else {
+            return Ok(false);
+        };
         let subject = order.work.app().map(|app| app.shown());
-        if let Some(earlier) = self.record(id).filter(|_| !order.dry_run) {
-            if earlier.common.kind == kind && earlier.common.subjects.first() == subject.as_ref() {
-                return Ok(Reply::Done);
-            }
-            let message = format!("another operation has the ID {id}: choose a new one");
-            return Err(refusal(RefusalReason::Conflict, message));
+        if common.kind == order.work.kind() && common.subjects.first() == subject.as_ref() {
+            return Ok(true);
         }
-        let scope = Scope::of(&order.work, turn.view());
+        let message = format!("another operation has the ID {id}: choose a new one");
+        Err(refusal(RefusalReason::Conflict, message))
+    }
+
+    /// What an order with a new id would do.
+    pub fn plan(
+        &self,
+        order: &ProcedureOrder,
+        host: &dyn Host,
+        now: Now,
+    ) -> Result<VolumePlan, Error> {
+        let scope = Scope::of(&order.work, host.view());
+        self.check_rivals(order.work.kind(), &scope)?;
+        Ok(plan::plan(order, &scope, host, now)?.plan)
+    }
+
+    fn check_rivals(&self, kind: Kind, scope: &Scope) -> Result<(), Error> {
         // If the host of an unsettled conversion is lost, a restore is the way out.
         let replaces_data = matches!(kind, Kind::Restore | Kind::Import);
         let is_in_the_way = |record: &&Record| {
-            record.scope.overlaps(&scope)
+            record.scope.overlaps(scope)
                 && (record.common.is_running() || !replaces_data)
                 && !record.is_test()
         };
@@ -47,6 +64,16 @@ impl Procedures {
             let message = format!("{RUNNING_MAX} operations are running: wait for one to end");
             return Err(refusal(RefusalReason::Conflict, message));
         }
+        Ok(())
+    }
+
+    pub(super) fn start(&mut self, order: &ProcedureOrder, turn: &mut Turn<'_>) -> Answer {
+        let id = &order.start.id;
+        if !order.dry_run && self.has_started(order)? {
+            return Ok(Reply::Done);
+        }
+        let scope = Scope::of(&order.work, turn.view());
+        self.check_rivals(order.work.kind(), &scope)?;
         let planned = plan::plan(order, &scope, &*turn.host, turn.now)?;
         if order.dry_run {
             return Ok(Reply::Plan(Arc::new(planned.plan)));

@@ -4,7 +4,7 @@
 use super::changes::Prepared;
 use super::{Services, Turn};
 use crate::api::{
-    Answer, AppChange, Change, Command, Control, Effect, Error, Intent, Plan, Receipt, Reply,
+    Answer, AppChange, Change, Command, Control, Effect, Error, Force, Intent, Plan, Receipt, Reply,
 };
 use crate::definition::PathId;
 use crate::deployments;
@@ -51,7 +51,7 @@ impl Services {
         }
         self.check_based_on(intent)?;
         if let Some(command) = &intent.command {
-            return Ok((self.plan_command(command, now)?, None));
+            return Ok((self.plan_command(command, intent.force, rights, now)?, None));
         }
         let (changed, prepared) = self.prepare(intent, rights, now)?;
         let plan = Plan {
@@ -83,8 +83,10 @@ impl Services {
         if basis.is_some_and(|basis| basis != plan.basis) && plan.blocked_by.is_none() {
             return Err(Error::Stale(Box::new(plan)));
         }
-        if let Some(command) = &intent.command {
-            self.run_command(command, turn)?;
+        match &intent.command {
+            Some(Command::Volumes(change)) => self.apply_volumes(change, &plan, rights, turn),
+            Some(command) => self.run_command(command, turn)?,
+            None => {}
         }
         if let (Some(changed), Some(prepared)) = (&mut plan.changed, prepared) {
             self.accept(&intent.changes, prepared, changed, turn)?;
@@ -121,7 +123,13 @@ impl Services {
         Ok(())
     }
 
-    fn plan_command(&self, command: &Command, now: Now) -> Result<Plan, Error> {
+    fn plan_command(
+        &self,
+        command: &Command,
+        force: Force,
+        rights: &Rights,
+        now: Now,
+    ) -> Result<Plan, Error> {
         let apps = self.apps_for_deployments();
         let (effects, deployment) = match command {
             Command::Control(id, control) => {
@@ -145,6 +153,7 @@ impl Services {
                 return Err(Error::NoApp(id.clone()));
             }
             Command::ResetDelay(id) => (vec![Effect::ResetDelay(id.clone())], None),
+            Command::Volumes(change) => return self.plan_volumes(change, force, rights, now),
         };
         Ok(Plan {
             basis: Basis::of(&(deployment, &effects)),
@@ -169,6 +178,7 @@ impl Services {
                 self.touch_service(&id, turn, Service::reset_delay);
                 Ok(())
             }
+            Command::Volumes(_) => unreachable!("a change of volumes needs its plan"),
         }
     }
 }

@@ -34,6 +34,7 @@ mod roles;
 mod routing;
 mod secrets;
 mod steps;
+mod volume_changes;
 mod volumes;
 
 use crate::api::{ActionKind, Answer, Change, Notices, Output, ProcedureRequest, Receipt, Request};
@@ -432,6 +433,7 @@ impl Replicated for Services {
                     | Change::ScaleGroup(..)
                     | Change::RevertGroup(..)
             ),
+            Request::Apply { intent, .. } if intent.starts_procedure() => true,
             Request::Apply { intent, .. } => intent.changes.iter().any(|change| {
                 matches!(
                     change,

@@ -58,7 +58,8 @@ impl Services {
             require(rights, Denial::View(id.clone()))?;
         }
         match &intent.command {
-            None => Ok(()),
+            // The plan of a change of volumes begins with its own check.
+            None | Some(Command::Volumes(_)) => Ok(()),
             Some(Command::Control(id, _) | Command::Cancel(id)) => {
                 self.permit_deployment(id, rights)
             }

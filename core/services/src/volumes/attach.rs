@@ -410,28 +410,21 @@ impl Volumes {
         });
     }
 
-    /// Handles [`crate::Request::SetAside`]: keeps the volume indefinitely, and lets its app
-    /// continue without it. The volume may be attached or unattached. Fails if it is unknown, is a
-    /// spare, or is used by a reachable task.
-    pub(super) fn set_aside(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) -> Result<(), Error> {
+    /// Refuses to set aside a volume that is unknown, is a spare, or has a reachable task.
+    pub fn check_set_aside(&self, key: &Arc<str>, apps: Apps<'_>) -> Result<(), Error> {
         let missing = || Error::NoVolume(key.as_ref().into());
         let id = PathId::of_volume(key).ok_or_else(missing)?;
         if id.is_named_volume() {
-            turn.apps().check_set_aside(&id, key)?;
+            apps.check_set_aside(&id, key)?;
         }
-        if turn.apps().attached_keys(&id).contains(key) {
-            if let Some(task) = turn.apps().services[&id].task_on(key)
+        if apps.attached_keys(&id).contains(key) {
+            if let Some(task) = apps.services[&id].task_on(key)
                 && task.unreachable_since.is_none()
             {
                 let name = id.shown();
                 let message = format!("{} uses this volume: scale {name} down first.", task.id);
                 return Err(volume_error(message));
             }
-            let retention = self.retention_without_app(key, Retention::Indefinite, turn.apps());
-            self.detach_as_replaced(key, retention, turn);
-            // Forget which agents are known to have copies of this volume, so that a clone of its
-            // host may now provide it.
-            self.hosts.forget_copies(key, turn.step);
             return Ok(());
         }
         let state = self.kept.get(key).map(|kept| kept.state);
@@ -443,7 +436,22 @@ impl Volumes {
         if state.is_none() && matches!(stray, None | Some(StrayState::Abandoned)) {
             return Err(missing());
         }
-        self.keep_indefinitely(key, turn);
+        Ok(())
+    }
+
+    /// Handles [`crate::Request::SetAside`]: keeps the volume indefinitely, and lets its app
+    /// continue without it. The volume may be attached or unattached.
+    pub(super) fn set_aside(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) -> Result<(), Error> {
+        self.check_set_aside(key, turn.apps())?;
+        let id = PathId::of_volume(key).expect("it was checked");
+        if turn.apps().attached_keys(&id).contains(key) {
+            let retention = self.retention_without_app(key, Retention::Indefinite, turn.apps());
+            self.detach_as_replaced(key, retention, turn);
+        } else {
+            self.keep_indefinitely(key, turn);
+        }
+        // Forget which agents are known to have copies of this volume, so that a clone of its host
+        // may now provide it.
         self.hosts.forget_copies(key, turn.step);
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! Deletes volumes. Each deletion is stored until the agent confirms it.
 
-use super::{DAY, Order, Timer, Turn, Volumes, after, restored_deadline, volume_error};
+use super::{Apps, DAY, Order, Timer, Turn, Volumes, after, restored_deadline, volume_error};
 use crate::api::{Deletion, DeletionCause, Error, Event};
 use crate::definition::PathId;
 use crate::keys::{self, DELETION};
@@ -200,22 +200,26 @@ impl Volumes {
         })
     }
 
-    /// Handles [`crate::Request::Wipe`]: schedules the deletion of a volume at a user's request.
-    /// Fails if the volume is unknown, or if it is attached and a task uses it.
-    pub(super) fn wipe_volume(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) -> Result<(), Error> {
+    /// Refuses to wipe a volume that is unknown, or that is attached and has a task.
+    pub fn check_wipe(&self, key: &Arc<str>, apps: Apps<'_>) -> Result<(), Error> {
         let missing = || Error::NoVolume(key.as_ref().into());
         let id = PathId::of_volume(key).ok_or_else(missing)?;
-        self.recorded_agent_id(key, turn.apps())
-            .ok_or_else(missing)?;
+        self.recorded_agent_id(key, apps).ok_or_else(missing)?;
         if id.is_named_volume() {
-            turn.apps().check_wipe(&id, key)?;
+            apps.check_wipe(&id, key)?;
         }
-        if turn.apps().attached_agent(key).is_some()
-            && let Some(task) = turn.apps().services[&id].task_on(key)
+        if apps.attached_agent(key).is_some()
+            && let Some(task) = apps.services[&id].task_on(key)
         {
             let message = format!("{} uses this volume: scale {id} down first.", task.id);
             return Err(volume_error(message));
         }
+        Ok(())
+    }
+
+    /// Handles [`crate::Request::Wipe`]: schedules the deletion of a volume at a user's request.
+    pub(super) fn wipe_volume(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) -> Result<(), Error> {
+        self.check_wipe(key, turn.apps())?;
         self.delete(key, DeletionCause::Wiped, turn);
         Ok(())
     }

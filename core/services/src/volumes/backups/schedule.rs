@@ -57,16 +57,12 @@ impl Volumes {
         }
     }
 
-    /// Handles [`crate::BackupRequest::Make`].
-    pub(super) fn request_backups(
-        &mut self,
-        id: &PathId,
-        turn: &mut Turn<'_>,
-    ) -> Result<(), Error> {
-        if turn.apps().catalog.app(id).is_none() {
+    /// Refuses a user's request for a backup of each attached volume, if one cannot be made.
+    pub fn check_backup(&self, id: &PathId, apps: Apps<'_>) -> Result<(), Error> {
+        if apps.catalog.app(id).is_none() {
             return Err(Error::NoApp(id.clone()));
         }
-        let keys = turn.apps().attached_keys(id);
+        let keys = apps.attached_keys(id);
         if keys.is_empty() {
             let message = format!("{} has no volume to back up.", id.shown());
             return Err(volume_error(message));
@@ -76,15 +72,25 @@ impl Volumes {
             let message = format!("It is not decided which data {id} uses: see `tepui why {id}`.");
             return Err(volume_error(message));
         }
-        let backups = &mut self.backups;
         for key in &keys {
-            let all = backups.of_volume(key);
+            let all = self.backups.of_volume(key);
             if all.filter(|one| one.origin == BackupOrigin::Manual).count() >= MANUAL_MAX {
                 let message = format!("{key} has {MANUAL_MAX} manual backups: wipe some.");
                 return Err(volume_error(message));
             }
         }
-        for key in &keys {
+        Ok(())
+    }
+
+    /// Handles [`crate::BackupRequest::Make`].
+    pub(super) fn request_backups(
+        &mut self,
+        id: &PathId,
+        turn: &mut Turn<'_>,
+    ) -> Result<(), Error> {
+        self.check_backup(id, turn.apps())?;
+        let backups = &mut self.backups;
+        for key in &turn.apps().attached_keys(id) {
             let existing = backups.schedules.get(key).cloned();
             let mut schedule = existing.unwrap_or_else(|| BackupSchedule::new(turn.now.wall));
             schedule.is_requested = true;

@@ -78,6 +78,11 @@ impl Volumes {
         Some(&self.backups.records.get(id)?.backup)
     }
 
+    /// The backup with this id, and its state.
+    pub fn backup_view(&self, id: &str) -> Option<BackupView> {
+        Some(self.backups.view(self.backups.records.get(id)?))
+    }
+
     /// The backups of all volumes of an app, except those that are being deleted.
     pub fn backups_of_app(&self, id: &PathId) -> Vec<&Arc<Backup>> {
         let mut found = Vec::new();
