@@ -51,7 +51,7 @@ use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::{Entries, Replicated};
 use tepui_core::time::{Now, Time, Wall};
 use tepui_core::wire::DecodeError;
-use tepui_jobs::{DefaultSize, Job, Post, Request};
+use tepui_jobs::{DefaultSize, Intent, Job, Post};
 use tepui_services::{PathId, Services};
 use tepui_workload::{SecretVersions, is_maintenance_due};
 
@@ -289,8 +289,8 @@ impl Jobs {
         let config = tepui_jobs::Config::default();
         let rng = Rng::from_seed(0, "reader");
         let empty = tepui_jobs::Jobs::restore(&config, now, 1, rng, &Entries::new());
-        let request = Request::Post(posts.into_values().collect());
-        empty.expect("it has no entries").check(&request)
+        let intent = Intent::Post(posts.into_values().collect());
+        empty.expect("it has no entries").check(&intent)
     }
 }
 

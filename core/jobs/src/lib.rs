@@ -1,8 +1,9 @@
 //! The scheduler that runs jobs on time, as a pure state machine.
 //!
-//! [`Jobs`] implements [`tepui_core::scheduler::replicated::Replicated`]. Users send it
-//! [`Request`]s, and read a [`JobStatus`] for each [`Job`]. It also hosts the
-//! [queue](tepui_queue) of submitted work, which gets the offers that the jobs leave.
+//! [`Jobs`] implements [`tepui_core::scheduler::replicated::Replicated`]. Users get the [`Plan`] of
+//! an [`Intent`], send the intent in an [`Apply`], and read a [`JobStatus`] for each [`Job`]. It
+//! also hosts the [queue](tepui_queue) of submitted work, which gets the offers that the jobs
+//! leave.
 //!
 //! # Guarantees
 //! The *window* of a scheduled time lasts from that time until the job's epsilon and 5 s have
@@ -22,10 +23,10 @@
 //! recorded in the job's stored state before the launch is sent. [`OnLost::Retry`] gives up 3
 //! and 4. A teardown of the framework gives up 4 for tasks on agents that are cut off at that time.
 //! A restore of the masters from a backup undoes that rule. So runs that were due before it give up
-//! 2, and wait for a [`Request::Release`].
+//! 2, and wait for a [`Intent::Release`].
 //!
 //! # Map
-//! - `api`: definitions, requests, and read-only views.
+//! - `api`: definitions, requests, plans, and read-only views.
 //! - `schedule`: ISO 8601 repeats, cron lines and zones.
 //! - `scheduler`: the state machine.
 #![no_std]
@@ -40,7 +41,10 @@ mod scheduler;
 
 pub use api::config::{Config, DefaultSize};
 pub use api::job::{After, CatchUp, Job, JobName, OnLost, OnPreempted, Trigger};
-pub use api::request::{Answer, Done, Error, Orphans, Output, Post, Request};
+pub use api::plan::{Definition, Effect, Plan, Prerequisites};
+pub use api::request::{
+    Answer, Apply, Denied, Done, Error, Intent, Orphans, Output, Post, Request, Requester,
+};
 pub use api::run::{
     Attempt, AttemptEnd, Cause, Ending, Missed, Outcome, Phase, Record, Run, Skipped,
 };
@@ -49,3 +53,4 @@ pub use schedule::{
     Calendar, Schedule, ScheduleError, format_utc, parse_duration, parse_time, zone_rules_version,
 };
 pub use scheduler::{Jobs, Metrics, stored_default_size};
+pub use tepui_queue::{Change as QueueChange, Effect as QueueEffect};

@@ -42,7 +42,7 @@ mod scheduler;
 
 pub use api::config::{Config, Order};
 pub use api::indices::{INDEX_MAX, Indices};
-pub use api::request::{Done, Error, Output, Request};
+pub use api::request::{Change, Done, Effect, Error, Output, Request};
 pub use api::status::{
     Counts, End, Ending, First, MemberState, MemberStatus, Metrics, Summary, UserStatus, Wait,
 };

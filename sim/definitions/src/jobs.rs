@@ -12,7 +12,7 @@ use tepui_core::message::directives::Directives;
 use tepui_core::model::VolumeDirectory;
 use tepui_core::scheduler::replicated::{Replicated, Step};
 use tepui_formats::{Hints, chronos};
-use tepui_jobs::{Config, Job, Post, Request, Schedule, Trigger};
+use tepui_jobs::{Config, Intent, Job, Post, Schedule, Trigger};
 use tepui_sim::replicated::ReplicatedLogic;
 use tepui_sim::scenario::{AppStep, BadSetting, Behaviour, Jobs, Scenario, apply};
 use tepui_sim_workloads::own::{JobScript, JobSettings, JobVersion};
@@ -74,7 +74,11 @@ fn read(
     }
     assume_volumes(validator, &jobs);
     let posts = jobs.iter().map(|(job, _)| Post::from(Job::clone(job)));
-    let answer = validator.on_request(START, Request::Post(posts.collect()), &mut Step::default());
+    let answer = validator.on_request(
+        START,
+        Intent::Post(posts.collect()).into(),
+        &mut Step::default(),
+    );
     answer.map(|_| jobs).map_err(|error| error.to_string())
 }
 

@@ -10,7 +10,7 @@ use tepui_core::model::FrameworkInfo;
 use tepui_core::resources::Scalar;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Failure;
-use tepui_jobs::{Answer, Config, JobName, Jobs, Output, Request, Trigger};
+use tepui_jobs::{Answer, Config, Intent, JobName, Jobs, Output, Trigger};
 use tepui_queue::{Submission, TaskKey};
 use tepui_sim::replicated::{Process, Program, Users};
 
@@ -82,7 +82,7 @@ impl LoggedUsers {
             return cx.wake_after(due - cx.now(), 0);
         }
         let submission = Arc::new(self.script.submission(job));
-        cx.request(Request::Queue(tepui_queue::Request::Submit(submission)));
+        cx.request(Intent::Queue(tepui_queue::Request::Submit(submission)).into());
         self.sent += 1;
     }
 

@@ -100,7 +100,7 @@ pub enum Trigger {
     /// The job runs each time that all these parent jobs have finished with the result that
     /// [`Job::after`] requires.
     Parents(BTreeSet<JobName>),
-    /// The job runs only on a [`crate::Request::Run`].
+    /// The job runs only on a [`crate::Intent::Run`].
     Manual,
 }
 
@@ -237,14 +237,14 @@ pub struct Job {
     pub disabled: bool,
     /// Whether runs may overlap.
     pub concurrent: bool,
-    /// Whether an attempt ends with [`crate::Request::Complete`], rather than when its task
+    /// Whether an attempt ends with [`crate::Intent::Complete`], rather than when its task
     /// finishes.
     pub is_async: bool,
     /// Whether the jobs that depend on this job start even if this job has failed.
     pub soft_error: bool,
     /// Whether the job's runs are placed before those of other jobs.
     pub high_priority: bool,
-    /// Whether the job accepts [`crate::Request::Progress`].
+    /// Whether the job accepts [`crate::Intent::Progress`].
     pub data_processing: bool,
     /// The owners' mail addresses, separated by commas.
     pub owner: String,

@@ -2,6 +2,7 @@
 
 pub(crate) mod config;
 pub(crate) mod job;
+pub(crate) mod plan;
 pub(crate) mod request;
 pub(crate) mod run;
 pub(crate) mod status;

@@ -2,26 +2,99 @@
 
 use super::config::DefaultSize;
 use super::job::{Job, JobName, listed};
+use super::plan::Plan;
 use super::run::{Attempt, Record};
 use super::status::Counters;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
+use tepui_core::access::Rights;
 use tepui_core::ids::TaskId;
 use tepui_core::time::Wall;
-use tepui_workload::SecretVersions;
+use tepui_workload::{Basis, KeyError, RequestKey, SecretVersions};
 use thiserror::Error;
 
 /// A request to the scheduler. A rejected request changes nothing.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "the variants describe their fields")]
 pub enum Request {
+    /// A change by a user.
+    Apply(Apply),
+    /// The versions of the masters' secrets. The driver sends them to each new leader, and after
+    /// a deletion.
+    Secrets(SecretVersions),
+    /// Only the secrets that were set since the previous list. It is ignored before the first
+    /// [`Request::Secrets`].
+    ChangedSecrets(SecretVersions),
+    /// Stores the flags of the leader of `term`, so that the masters can export them. The driver
+    /// sends this to each new leader.
+    StoreSettings { term: u64, size: DefaultSize },
+}
+
+/// An intent, with the conditions that the scheduler checks in the step that applies it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Apply {
+    /// The change.
+    pub intent: Intent,
+    /// Who asks for it.
+    pub requester: Requester,
+    /// The basis of the plan that the user has seen. If the current plan has another one, the
+    /// answer is [`Error::Stale`].
+    pub basis: Option<Basis>,
+    /// A request with the key of an accepted one gets that one's answer, and changes nothing.
+    pub key: Option<RequestKey>,
+}
+
+impl From<Intent> for Apply {
+    /// An administrator's request without conditions.
+    fn from(intent: Intent) -> Apply {
+        Apply {
+            intent,
+            requester: Requester::administrator(),
+            basis: None,
+            key: None,
+        }
+    }
+}
+
+impl From<Intent> for Request {
+    fn from(intent: Intent) -> Request {
+        Request::Apply(intent.into())
+    }
+}
+
+/// The user behind an [`Intent`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Requester {
+    /// The authenticated name. Empty in an insecure cluster.
+    pub name: String,
+    /// What the user may do.
+    pub rights: Arc<Rights>,
+}
+
+impl Requester {
+    /// A user without a name, who may do everything.
+    #[must_use]
+    pub fn administrator() -> Requester {
+        Requester {
+            name: String::new(),
+            rights: Arc::new(Rights::all()),
+        }
+    }
+}
+
+/// What a user wants to change.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "the variants describe their fields")]
+pub enum Intent {
     /// Creates or replaces jobs atomically. They may be each other's parents, in any order. A
     /// replaced job keeps its counters, its history and its open runs. It also keeps its next
     /// scheduled time if the posted schedule is unchanged, or is the remaining schedule as the API
     /// showed it for this job.
     Post(Vec<Post>),
+    /// Disables or enables a job, and keeps the rest of its current definition.
+    SetDisabled { name: JobName, disabled: bool },
     /// Deletes a job and kills its tasks. A child job that has other parents keeps those parents.
     Delete { name: JobName, orphans: Orphans },
     /// Runs a job once, outside its schedule, with `arguments` added to its command. Unless the job
@@ -37,30 +110,21 @@ pub enum Request {
     Complete { task_id: TaskId, status: i32 },
     /// Adds to the number of elements that a data processing job's attempt has processed.
     Progress { task_id: TaskId, elements: u64 },
-    /// The versions of the masters' secrets. The driver sends them to each new leader, and after
-    /// a deletion.
-    Secrets(SecretVersions),
-    /// Stores the flags of the leader of `term`, so that the masters can export them. The driver
-    /// sends this to each new leader.
-    StoreSettings { term: u64, size: DefaultSize },
     /// A request to the queue of submitted work.
     Queue(tepui_queue::Request),
-    /// Only the secrets that were set since the previous list. It is ignored before the first
-    /// [`Request::Secrets`].
-    ChangedSecrets(SecretVersions),
     /// Lets the runs of a job start that are held since the masters were restored from a backup.
     Release { name: JobName },
 }
 
 impl Request {
-    /// Creates or replaces one job.
+    /// Creates or replaces one job, as an administrator.
     #[must_use]
     pub fn post(job: Job) -> Request {
-        Request::Post(alloc::vec![Post::from(job)])
+        Intent::Post(alloc::vec![Post::from(job)]).into()
     }
 }
 
-/// One job of a [`Request::Post`].
+/// One job of an [`Intent::Post`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Post {
     /// The definition of the posted job.
@@ -92,7 +156,7 @@ pub enum Orphans {
 /// The answer to a [`Request`].
 pub type Answer = Result<Done, Error>;
 
-/// What an accepted request did.
+/// What an accepted request did. It is stored for a request with a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "the variants describe their fields")]
 pub enum Done {
@@ -105,7 +169,7 @@ pub enum Done {
     Queued { run: u64, due: Wall },
     /// This many runs were ended, or will end when their tasks have been killed.
     Killed { runs: usize },
-    /// The success, the result, the progress or the release was stored.
+    /// Any other change was stored.
     Recorded,
     /// The queue has accepted the request.
     Queue(tepui_queue::Done),
@@ -163,6 +227,50 @@ pub enum Error {
     Trial,
     #[error("job '{0}' has no held run: only a restore of the masters holds runs")]
     NotHeld(JobName),
+    #[error(transparent)]
+    Key(#[from] KeyError),
+    #[error("the jobs have changed since the plan: check the new plan, and confirm that one")]
+    Stale(Plan),
+    #[error("a permission is missing")]
+    Forbidden(Denied),
+}
+
+/// What a requester may not do. `job` and the unnamed strings are names of jobs or submissions.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "the variants describe their fields")]
+pub enum Denied {
+    /// See this job.
+    View(String),
+    /// Start or stop the runs of this job.
+    Run(String),
+    /// Define or delete this job.
+    Update(String),
+    /// Stop the runs of all jobs.
+    KillAll,
+    /// Change one of the children of this job.
+    Children(String),
+    /// Join the top-level group `zone`, which takes the permission to change `apps`.
+    NetworkGroup {
+        job: String,
+        zone: String,
+        apps: String,
+    },
+    /// Mount this named volume.
+    Mount { job: String, volume: String },
+    /// Change a submission of another user.
+    OthersSubmission {
+        id: tepui_queue::SubmissionId,
+        job: String,
+        owner: String,
+    },
+    /// Use what a task needs. The driver decides this: see [`crate::Jobs::authorize`].
+    Launch { message: String },
+}
+
+impl From<Denied> for Error {
+    fn from(denied: Denied) -> Error {
+        Error::Forbidden(denied)
+    }
 }
 
 /// An event for logs, notifications and subscribers. It is published once the state change that

@@ -59,6 +59,25 @@ pub(crate) struct State {
     /// The time of the last restore of the masters that holds none of the job's runs.
     #[serde(default)]
     pub(crate) released: Option<Wall>,
+    #[serde(default)]
+    pub(crate) revision: Revision,
+}
+
+/// Identifies one definition of a job. A later definition gets another one, also if the job was
+/// deleted in between.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Revision {
+    /// The term of the leader that has stored the definition.
+    pub(crate) term: u64,
+    pub(crate) number: u64,
+}
+
+impl Revision {
+    /// Moves on to an unused revision, and returns it.
+    pub(crate) fn advance(&mut self) -> Revision {
+        self.number += 1;
+        *self
+    }
 }
 
 /// Records that a parent has finished with the required result since its child last started: the
@@ -154,6 +173,17 @@ pub struct Statistics {
 }
 
 impl JobStatus {
+    /// A job whose schedule has not begun.
+    pub(crate) fn new(job: Arc<Job>) -> JobStatus {
+        JobStatus {
+            job,
+            calendar: None,
+            state: State::default(),
+            history: VecDeque::new(),
+            held_through: None,
+        }
+    }
+
     /// The job's definition.
     #[must_use]
     pub fn job(&self) -> &Arc<Job> {

@@ -16,9 +16,11 @@ mod graph;
 mod invariants;
 mod launch;
 mod leftovers;
+mod plans;
 mod queue;
 mod reads;
 mod requests;
+mod rights;
 mod spec;
 mod storage;
 mod tasks;
@@ -29,8 +31,9 @@ mod updates;
 pub use reads::Metrics;
 pub use storage::stored_default_size;
 
+use crate::api::status::Revision;
 use crate::schedule::Zones;
-use crate::{Answer, Config, JobName, JobStatus, Output, Request, Run};
+use crate::{Answer, Config, Done, Intent, JobName, JobStatus, Output, Request, Run};
 use agenda::Agenda;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
@@ -50,7 +53,7 @@ use tepui_core::scheduler::Event;
 use tepui_core::scheduler::replicated::{Entries, Replicated};
 use tepui_core::time::{Now, Time, Wall};
 use tepui_core::wire::DecodeError;
-use tepui_workload::{Kills, KnownVolumes, Pool};
+use tepui_workload::{Kills, KnownVolumes, Pool, RequestResults};
 
 type Step = tepui_core::scheduler::replicated::Step<Output>;
 type Table = BTreeMap<JobName, Arc<JobStatus>>;
@@ -89,6 +92,9 @@ pub struct Jobs {
     /// When the masters were last restored from a backup.
     #[serde(default)]
     restored_at: Option<Wall>,
+    /// The revision of the latest definition.
+    revision: Revision,
+    request_results: RequestResults<Done>,
 }
 
 impl tepui_core::scheduler::replicated::Recordable for Jobs {}
@@ -102,7 +108,7 @@ impl Replicated for Jobs {
     fn restore(
         config: &Config,
         now: Now,
-        _term: u64,
+        term: u64,
         rng: Rng,
         entries: &Entries,
     ) -> Result<Jobs, DecodeError> {
@@ -126,6 +132,8 @@ impl Replicated for Jobs {
             results: VecDeque::new(),
             restored: Step::default(),
             restored_at: None,
+            revision: Revision { term, number: 0 },
+            request_results: RequestResults::restore(entries)?,
         };
         jobs.load(entries)?;
         Ok(jobs)
@@ -199,17 +207,30 @@ impl Replicated for Jobs {
 
     fn on_request(&mut self, now: Now, request: Request, step: &mut Step) -> Answer {
         self.now = now;
-        self.check(&request)?;
+        let secrets = match request {
+            Request::Apply(apply) => return self.apply(now, apply, step),
+            Request::Secrets(versions) => Some(versions),
+            Request::ChangedSecrets(changes) => Some(self.queue.secrets.updated(&changes)),
+            Request::StoreSettings { term, size } => {
+                storage::put_settings(term, size, step);
+                None
+            }
+        };
         self.begin_step(now, step);
-        let done = self.apply(request, step);
+        if let Some(versions) = secrets {
+            self.set_secrets(versions);
+        }
         self.end_step(step);
-        Ok(done)
+        Ok(Done::Recorded)
     }
 
     fn grows_state(request: &Request) -> bool {
+        let Request::Apply(apply) = request else {
+            return false;
+        };
         matches!(
-            request,
-            Request::Post(_) | Request::Queue(tepui_queue::Request::Submit(_))
+            apply.intent,
+            Intent::Post(_) | Intent::Queue(tepui_queue::Request::Submit(_))
         )
     }
 
@@ -329,6 +350,9 @@ impl Jobs {
         edit.advance();
         let value = change(&mut edit);
         edit.advance();
+        if !Arc::ptr_eq(&job_before, &edit.status.job) {
+            edit.status.state.revision = self.revision.advance();
+        }
 
         let status = Arc::clone(shared);
         if !Arc::ptr_eq(&job_before, &status.job) {

@@ -1,10 +1,13 @@
-//! Handles requests. [`Jobs::check`] validates without changing anything, and [`Jobs::apply`]
+//! Handles intents. [`Jobs::check`] validates without changing anything, and [`Jobs::carry_out`]
 //! cannot fail.
 
 use super::{Jobs, Step, graph, storage};
 use crate::api::status::{State, UsedIds};
-use crate::{Done, Error, Job, JobName, JobStatus, Orphans, Output, Phase, Post, Request, Trigger};
-use alloc::collections::{BTreeSet, VecDeque};
+use crate::{
+    Done, Error, Intent, Job, JobName, JobStatus, Orphans, Output, Phase, Post, Prerequisites,
+    Trigger,
+};
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::ToString;
 use alloc::sync::Arc;
@@ -17,32 +20,45 @@ use tepui_workload::{Container, Conventions, volume_names};
 const ARGUMENTS_BYTES_MAX: usize = 4096;
 
 impl Jobs {
-    /// Returns the error that `request` would be rejected with now. Changes nothing.
+    /// Returns the error that an administrator's `intent` would be rejected with now. Changes
+    /// nothing.
     ///
     /// # Errors
-    /// If the request would be rejected.
-    pub fn check(&self, request: &Request) -> Result<(), Error> {
-        match request {
-            Request::Secrets(_) | Request::ChangedSecrets(_) | Request::StoreSettings { .. } => {
-                Ok(())
-            }
+    /// If the intent would be rejected.
+    pub fn check(&self, intent: &Intent) -> Result<(), Error> {
+        self.check_with(intent, Prerequisites::Required)
+    }
+
+    pub(super) fn check_with(
+        &self,
+        intent: &Intent,
+        prerequisites: Prerequisites,
+    ) -> Result<(), Error> {
+        match intent {
             _ if self.config.is_trial => Err(Error::Trial),
-            Request::Post(posts) => {
-                graph::check(posts, &self.table, &self.children, self.config.jobs_max)?;
+            Intent::Post(posts) => {
+                let are_required = prerequisites == Prerequisites::Required;
+                match graph::check(posts, &self.table, &self.children, self.config.jobs_max) {
+                    Err(Error::UnknownParent { .. }) if !are_required => {}
+                    checked => checked?,
+                }
                 for post in posts {
-                    self.check_volumes(&post.job)?;
+                    if are_required {
+                        self.check_volumes(&post.job)?;
+                    }
                     self.check_hidden_mounts(&post.job)?;
                 }
                 Ok(())
             }
-            Request::Delete { name, orphans } => self.check_delete(name, *orphans),
-            Request::Run { name, arguments } => self.check_run(name, arguments),
-            Request::MarkSuccess { name } | Request::Kill { name } => self.find(name).map(drop),
-            Request::KillAll => Ok(()),
-            Request::Release { name } if self.find(name)?.is_held() => Ok(()),
-            Request::Release { name } => Err(Error::NotHeld(name.clone())),
-            Request::Queue(request) => Ok(self.submissions.check(request)?),
-            Request::Complete { task_id, .. } => {
+            Intent::SetDisabled { name, .. } => self.find(name).map(drop),
+            Intent::Delete { name, orphans } => self.check_delete(name, *orphans),
+            Intent::Run { name, arguments } => self.check_run(name, arguments),
+            Intent::MarkSuccess { name } | Intent::Kill { name } => self.find(name).map(drop),
+            Intent::KillAll => Ok(()),
+            Intent::Release { name } if self.find(name)?.is_held() => Ok(()),
+            Intent::Release { name } => Err(Error::NotHeld(name.clone())),
+            Intent::Queue(request) => Ok(self.submissions.check(request)?),
+            Intent::Complete { task_id, .. } => {
                 let job = self.job_of(task_id)?;
                 // Accept the report if the run waits for one, even if the job was changed to not be
                 // asynchronous after its task finished.
@@ -53,7 +69,7 @@ impl Jobs {
                 }
                 Ok(())
             }
-            Request::Progress { task_id, .. } => {
+            Intent::Progress { task_id, .. } => {
                 let job = self.job_of(task_id)?;
                 if !job.data_processing {
                     return Err(Error::NotDataProcessing(job.name.clone()));
@@ -114,7 +130,7 @@ impl Jobs {
         status.ok_or_else(|| Error::UnknownJob(name.clone()))
     }
 
-    fn job_of(&self, task_id: &TaskId) -> Result<&Job, Error> {
+    pub(super) fn job_of(&self, task_id: &TaskId) -> Result<&Job, Error> {
         let task = self
             .tasks
             .get(task_id)
@@ -158,9 +174,9 @@ impl Jobs {
         clippy::redundant_closure_for_method_calls,
         reason = "a method's path cannot be generic over the lifetime of `Edit`"
     )]
-    pub(super) fn apply(&mut self, request: Request, step: &mut Step) -> Done {
-        match request {
-            Request::Post(posts) => {
+    pub(super) fn carry_out(&mut self, intent: Intent, step: &mut Step) -> Done {
+        match intent {
+            Intent::Post(posts) => {
                 let count = posts.len();
                 let before = self.table.len();
                 posts.into_iter().for_each(|post| self.post(post, step));
@@ -168,43 +184,33 @@ impl Jobs {
                 let replaced = count - created;
                 return Done::Posted { created, replaced };
             }
-            Request::Delete { name, .. } => {
+            Intent::Delete { name, .. } => {
                 self.delete(&name, step);
                 return Done::Deleted;
             }
-            Request::Run { name, arguments } => {
+            Intent::Run { name, arguments } => {
                 let opened = self.edit(&name, step, |edit| edit.open_manual(arguments));
                 let (run, due) = opened.expect("the check has found the job");
                 return Done::Queued { run, due };
             }
-            Request::Queue(request) => {
+            Intent::Queue(request) => {
                 return Done::Queue(self.submissions.apply(self.now, request));
             }
-            Request::Kill { name } => return self.kill([name], step),
-            Request::KillAll => {
-                let busy = self.table.values().filter(|one| !one.runs().is_empty());
-                let names: Vec<_> = busy.map(|status| status.job.name.clone()).collect();
+            Intent::Kill { name } => return self.kill([name], step),
+            Intent::KillAll => {
+                let names: Vec<JobName> = self.busy_jobs().cloned().collect();
                 return self.kill(names, step);
             }
-            Request::Secrets(versions) => {
-                self.set_secrets(versions);
-                None
+            Intent::SetDisabled { name, disabled } => {
+                self.edit(&name, step, |edit| edit.set_disabled(disabled))
             }
-            Request::ChangedSecrets(changes) => {
-                self.set_secrets(self.queue.secrets.updated(&changes));
-                None
-            }
-            Request::StoreSettings { term, size } => {
-                storage::put_settings(term, size, step);
-                None
-            }
-            Request::MarkSuccess { name } => self.edit(&name, step, |edit| edit.mark_success()),
-            Request::Release { name } => self.edit(&name, step, |edit| edit.release()),
-            Request::Complete { task_id, status } => {
+            Intent::MarkSuccess { name } => self.edit(&name, step, |edit| edit.mark_success()),
+            Intent::Release { name } => self.edit(&name, step, |edit| edit.release()),
+            Intent::Complete { task_id, status } => {
                 let name = self.tasks.get(&task_id).map(|task| task.name.clone());
                 name.and_then(|name| self.edit(&name, step, |it| it.on_report(&task_id, status)))
             }
-            Request::Progress { task_id, elements } => {
+            Intent::Progress { task_id, elements } => {
                 let name = self.tasks.get(&task_id).map(|task| task.name.clone());
                 name.and_then(|name| {
                     self.edit(&name, step, |it| it.on_progress(&task_id, elements))
@@ -214,7 +220,13 @@ impl Jobs {
         Done::Recorded
     }
 
-    fn set_secrets(&mut self, versions: tepui_workload::SecretVersions) {
+    /// The jobs that have open runs.
+    pub(super) fn busy_jobs(&self) -> impl Iterator<Item = &JobName> {
+        let busy = self.table.values().filter(|one| !one.runs().is_empty());
+        busy.map(|status| &status.job.name)
+    }
+
+    pub(super) fn set_secrets(&mut self, versions: tepui_workload::SecretVersions) {
         self.submissions.set_secrets(self.now, versions.clone());
         self.queue.secrets = versions;
         self.queue.note_change();
@@ -233,14 +245,21 @@ impl Jobs {
         Done::Killed { runs: killed.sum() }
     }
 
-    fn post(&mut self, post: Post, step: &mut Step) {
-        let Post { mut job, counters } = post;
-        let name = job.name.clone();
-        let before = self.table.get(&name).and_then(|one| one.job.conventions);
+    /// A posted job that names no conventions keeps those of the job that it replaces.
+    pub(super) fn with_conventions(&self, mut job: Arc<Job>) -> Arc<Job> {
+        let before = self.table.get(&job.name);
+        let before = before.and_then(|status| status.job.conventions);
         let conventions = Conventions::inherited(job.conventions, before);
         if conventions != job.conventions {
             Arc::make_mut(&mut job).conventions = conventions;
         }
+        job
+    }
+
+    fn post(&mut self, post: Post, step: &mut Step) {
+        let Post { job, counters } = post;
+        let job = self.with_conventions(job);
+        let name = job.name.clone();
         let mut zones = core::mem::take(&mut self.zones);
         if self.table.contains_key(&name) {
             self.edit(&name, step, |edit| edit.redefine(job, &mut zones));
@@ -249,14 +268,12 @@ impl Jobs {
                 counters,
                 inherited_ids: self.leftovers.take_ids(&name, step).unwrap_or_default(),
                 released: self.restored_at,
+                revision: self.revision.advance(),
                 ..State::default()
             };
             let status = JobStatus {
-                job: Arc::clone(&job),
-                calendar: None,
                 state,
-                history: VecDeque::new(),
-                held_through: None,
+                ..JobStatus::new(Arc::clone(&job))
             };
             self.children.link(&job);
             storage::put_job(&job, step);

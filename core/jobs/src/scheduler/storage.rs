@@ -10,6 +10,7 @@
 //! | `settings` | a term, and the [`DefaultSize`] of its leader |
 //! | `rescued` | when the masters were last restored from a backup; the restore writes it |
 //! | `earlier-conventions` | [`crate::Config::earlier_conventions`], if there were such jobs |
+//! | `request:NUMBER` | the key and the answer of a recent request |
 //! | `queue/...` | the entries of the [queue](tepui_queue) of submitted work |
 //!
 //! Names and task ids contain no `/`.
@@ -182,6 +183,8 @@ impl Jobs {
             has_moved = calendar.adopt_newer_rules(cursor);
             calendar
         });
+        // A restore of the masters can make a term repeat.
+        self.revision.number = self.revision.number.max(state.revision.number);
         let is_released = state.released == self.restored_at;
         let status = JobStatus {
             job: Arc::new(job),

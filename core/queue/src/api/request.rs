@@ -23,6 +23,57 @@ pub enum Request {
     Release(SubmissionId),
 }
 
+impl Request {
+    /// The existing submission that the request names.
+    #[must_use]
+    pub const fn id(&self) -> Option<SubmissionId> {
+        match self {
+            Request::Submit(_) => None,
+            Request::Cancel(id)
+            | Request::Retry(id)
+            | Request::Release(id)
+            | Request::Forget(id) => Some(*id),
+        }
+    }
+}
+
+/// What a request would do to one submission.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Effect {
+    /// The submission's name.
+    pub name: String,
+    /// The submission's owner.
+    pub owner: String,
+    /// What happens to the submission.
+    pub change: Change,
+}
+
+/// The kind of an [`Effect`]. The numbers count members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "the variants describe their fields")]
+pub enum Change {
+    /// The submission is added.
+    Submit { members: u64 },
+    /// Nothing changes, because the submission with the same key exists.
+    Repeat { id: SubmissionId },
+    /// The running members are killed, and the waiting ones do not start.
+    Cancel {
+        id: SubmissionId,
+        running: u32,
+        waiting: u32,
+    },
+    /// The failed and the cancelled members wait again.
+    Retry {
+        id: SubmissionId,
+        failed: u32,
+        cancelled: u32,
+    },
+    /// The held members may start.
+    Release { id: SubmissionId, members: u32 },
+    /// The submission is deleted.
+    Forget { id: SubmissionId },
+}
+
 /// What an accepted request did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "the variants describe their fields")]

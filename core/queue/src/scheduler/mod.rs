@@ -12,6 +12,7 @@ mod launch;
 mod line;
 mod outlook;
 mod pass;
+mod plans;
 mod reads;
 mod refusals;
 mod requests;

@@ -36,7 +36,7 @@ impl Queue {
     }
 
     /// The submission of the same owner with the same key.
-    fn with_key_of(&self, submission: &Submission) -> Option<SubmissionId> {
+    pub(super) fn with_key_of(&self, submission: &Submission) -> Option<SubmissionId> {
         let key = (submission.owner.clone(), submission.key.clone()?);
         self.keys.get(&key).copied()
     }

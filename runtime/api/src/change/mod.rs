@@ -8,11 +8,9 @@ pub mod differences;
 mod fit;
 mod groups;
 mod ignored;
-mod jobs;
 mod list;
 mod plan;
 mod published;
-mod queue;
 mod rollout;
 mod separation;
 #[cfg(test)]
@@ -559,15 +557,8 @@ impl Change {
             }
             Change::BackUp { app, named, .. } => Ok(volumes::plan_backup(app, *named)),
             _ if self.starts_operation() => data::plan(self, to, may_force),
-            Change::Submit { definition } => queue::submit(to, self.name(), definition),
-            Change::CancelSubmission { submission } => queue::cancel(to, submission),
-            Change::RetrySubmission { submission } => queue::retry(to, submission),
-            Change::ReleaseSubmission { submission } => queue::release(to, submission),
             _ if is_root => apps::plan(&long, to, may_force),
-            _ if self.api() == Api::Marathon => {
-                apps::plan(&long, to, may_force).map_err(|stop| blame_id(self.name(), stop))
-            }
-            _ => jobs::plan(&long, to),
+            _ => apps::plan(&long, to, may_force).map_err(|stop| blame_id(self.name(), stop)),
         }
     }
 }

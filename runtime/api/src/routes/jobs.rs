@@ -25,7 +25,7 @@ fn connect<'a>(context: &Context<'a>) -> Result<Connection<'a>, Refusal> {
 pub fn list(context: &Context<'_>) -> Result<JobList, Stop> {
     if context.parameters.get("definitions") == "true" {
         let wanted = Wanted::of(&context.parameters);
-        let rows = schedulers::definitions(&mut connect(context)?, Api::Chronos, &wanted)?;
+        let rows = schedulers::jobs::definitions(&mut connect(context)?, &wanted)?;
         return Ok(JobList::Definitions(rows));
     }
     rows(context).map(JobList::Jobs)

@@ -3,6 +3,7 @@
 mod agents;
 mod apps;
 mod hostile;
+mod jobs;
 mod named_volumes;
 mod operations;
 mod others;

@@ -4,7 +4,7 @@ use super::NOW;
 use crate::answer::{Parameters, SandboxSearch};
 use crate::model::{AgentState, Cluster, Sandbox};
 use crate::schedulers::{Api, Call, Reply};
-use crate::time::{DAY, HOUR, MINUTE, Moment};
+use crate::time::{DAY, HOUR, Moment};
 use serde_json::{Value, json};
 
 const VERSION: &str = "2026-12-17T13:58:00.000Z";
@@ -15,6 +15,7 @@ const WHY: &str = "No agent has 2 CPUs free: 24 of 24 have too few.";
 const PARTS: &[fn(&Call) -> Option<Reply>] = &[
     // One line for each noun.
     super::apps::reply,
+    super::jobs::reply,
 ];
 
 /// Responds as a scheduler with the apps `/shop/web` and `/shop/search` (which is being deployed),
@@ -29,12 +30,8 @@ pub fn reply(call: &Call) -> Reply {
     let parts: Vec<&str> = path.split('/').skip(2).collect();
     let (status, mut body) = match (call.method, path.starts_with("/v2")) {
         ("GET", true) => found(of_apps(&parts)),
-        ("GET", false) if query.contains("schedule=never") => {
-            (400, json!({ "message": "never is not a schedule" }))
-        }
-        ("GET", false) => found(of_jobs(&parts)),
         (_, true) => change(call, &parts, query),
-        (_, false) => (201, json!({ "id": 7, "due": NOW })),
+        (_, false) => found(None),
     };
     filter(&mut body, query);
     let text = body.as_str().map(str::to_string);
@@ -223,60 +220,4 @@ fn plain_app(name: &str) -> Option<Value> {
         "tasksRunning": 2, "tasksHealthy": serving, "tasksUnhealthy": 2 - serving,
         "tepui": { "status": status, "why": why, "serving": serving },
     }))
-}
-
-const JOBS: [&str; 3] = ["export", "poll", "report"];
-
-const GRAPH: &str = "node,export,success,idle\nnode,report,failure,idle\nnode,poll,fresh,queued\n\
-                     link,export,report\n";
-
-fn of_jobs(parts: &[&str]) -> Option<Value> {
-    let row = |name| {
-        let due = (1..12).map(|hours| Moment(NOW.0 + hours * HOUR));
-        json!({ "name": name, "due": due.collect::<Vec<_>>(), "results": [result(name)] })
-    };
-    Some(match parts {
-        ["status"] => json!({ "counts": { "success": 2, "failure": 1 }, "jobs": JOBS.map(job) }),
-        ["status", name] => job(name)?,
-        ["queue", below @ ..] => super::queue::get(below)?,
-        ["calendar"] => json!({ "jobs": JOBS.map(row) }),
-        ["graph", "csv"] => json!(GRAPH),
-        ["preview"] => json!({ "nextRuns": ["2026-12-18T02:30:00.000+01:00"] }),
-        _ => return None,
-    })
-}
-
-fn result(name: &str) -> Value {
-    let (outcome, exit) = match name {
-        "report" => ("failed", 3),
-        _ => ("succeeded", 0),
-    };
-    let attempt = json!({
-        "taskId": format!("ct:1:0:{name}:"), "hostname": "agent-0004", "seconds": 12.5,
-        "ending": outcome, "exit": exit,
-    });
-    json!({ "id": 7, "due": Moment(NOW.0 - HOUR), "outcome": outcome, "attempts": [attempt] })
-}
-
-fn job(name: &str) -> Option<Value> {
-    let mut job = json!({
-        "name": name, "status": "success", "state": "idle", "lastRun": result(name),
-        "history": [result(name)], "totals": { "succeeded": 40, "failed": 2 },
-        "job": { "name": name, "command": "./work", "cpus": 2.0, "successCount": 40 },
-    });
-    let own = match name {
-        "export" => json!({
-            "schedule": "30 2 * * *", "scheduleTimeZone": "Europe/Berlin", "children": ["report"],
-            "nextRun": "2026-12-18T02:30:00.000+01:00",
-            "nextRuns": ["2026-12-18T02:30:00.000+01:00", Moment(NOW.0 + 2 * DAY)],
-        }),
-        "report" => json!({ "status": "failure", "parents": ["export"] }),
-        "poll" => json!({
-            "state": "queued", "waiting": [{ "reason": "offer", "text": WHY }],
-            "runs": [{ "id": 8, "due": Moment(NOW.0 - MINUTE), "phase": "queued" }],
-        }),
-        _ => return None,
-    };
-    job.as_object_mut()?.extend(own.as_object()?.clone());
-    Some(job)
 }

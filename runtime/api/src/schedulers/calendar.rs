@@ -1,13 +1,11 @@
 //! Builds the calendar that shows when jobs have run and when they will run.
 
+use super::protocol::Question;
 use super::report::report;
 use super::{Connection, Run, Scheduler, Stop, counted};
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-
-/// The maximum number of jobs in a calendar.
-const JOBS_MAX: usize = 100;
 
 /// The number of time slots into which the calendar is divided for drawing. Runs in the same slot
 /// share one mark.
@@ -74,6 +72,9 @@ impl CalendarRow {
 }
 
 impl Calendar {
+    /// The maximum number of jobs in a calendar.
+    pub const JOBS_MAX: usize = 100;
+
     /// The position of a moment, from 0 to [`SLOTS`].
     pub fn slot(&self, at: Moment) -> u64 {
         (at.since(self.from).saturating_mul(SLOTS) / self.to.since(self.from).max(1)).min(SLOTS)
@@ -102,14 +103,25 @@ impl Calendar {
     }
 }
 
+/// Asks for the runs in a period.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct ShowCalendar {
+    pub from: Moment,
+    pub to: Moment,
+}
+
+impl Question for ShowCalendar {
+    const NAME: &'static str = "calendar";
+    type Answer = Calendar;
+}
+
 pub(crate) fn calendar(
     to: &mut Connection<'_>,
     from: Moment,
     end: Moment,
 ) -> Result<Calendar, Stop> {
-    let path = format!("/scheduler/calendar?from={from}&to={end}&limit={JOBS_MAX}&perJob={SLOTS}");
-    let mut read: Calendar = to.get(path)?;
-    read.jobs.truncate(JOBS_MAX);
+    let mut read = to.query(&ShowCalendar { from, to: end })?;
+    read.jobs.truncate(Calendar::JOBS_MAX);
     Ok(Calendar {
         scheduler: to.scheduler().clone(),
         from,

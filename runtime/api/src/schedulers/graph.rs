@@ -1,15 +1,13 @@
 //! Lays out a graph of jobs or apps in columns, with each one to the right of all its parents.
 
-use super::{Call, Connection, Job, Scheduler, Stop};
+use super::protocol::Question;
+use super::{Connection, Job, Scheduler, Stop};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum number of jobs and links in a graph. A larger graph would be unreadable.
 const NODES_MAX: usize = 200;
 const LINKS_MAX: usize = 1000;
-
-/// The maximum number of lines read from the scheduler's response.
-const LINES_MAX: usize = 500_000;
 
 /// The jobs that have a parent or a child.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -36,14 +34,32 @@ pub struct Node {
     pub row: usize,
 }
 
-/// Fetches the graph of all jobs or, if `job` is not empty, of the jobs connected to it.
+/// Asks for the graph of all jobs or, if `job` is not empty, of the jobs connected to it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct ShowGraph {
+    pub job: String,
+}
+
+impl Question for ShowGraph {
+    const NAME: &'static str = "graph";
+    type Answer = Graph;
+}
+
 pub(crate) fn graph(to: &mut Connection<'_>, job: &str) -> Result<Graph, Stop> {
-    let [reply] = to.ask([Call::get("/scheduler/graph/csv?tepui=true".to_string())])?;
-    reply.check()?;
-    Ok(Graph {
-        scheduler: to.scheduler().clone(),
-        ..Graph::of(&String::from_utf8_lossy(&reply.body), job)
-    })
+    let mut graph = to.query(&ShowGraph { job: job.into() })?;
+    graph.scheduler = to.scheduler().clone();
+    // The answer is untrusted, and pages use these numbers as indices and coordinates.
+    graph.nodes.truncate(NODES_MAX);
+    for node in &mut graph.nodes {
+        node.column = node.column.min(NODES_MAX);
+        node.row = node.row.min(NODES_MAX * NODES_MAX);
+    }
+    let count = graph.nodes.len();
+    graph.links.truncate(LINKS_MAX);
+    graph
+        .links
+        .retain(|(parent, child)| *parent.max(child) < count);
+    Ok(graph)
 }
 
 impl Graph {
@@ -64,22 +80,14 @@ impl Graph {
         graph
     }
 
-    /// `csv` has lines `node,NAME,RESULT,STATE`, `on,NAME,RESULT` and `link,PARENT,CHILD`.
-    fn of(csv: &str, job: &str) -> Graph {
-        let mut states = BTreeMap::new();
-        let mut conditions = BTreeMap::new();
-        let mut links = BTreeSet::new();
+    /// Lays out the jobs that `links` connect to `job`, or all of them if it is empty. A link is a
+    /// parent and its child. `row` returns the status of a job.
+    #[must_use]
+    pub fn of(links: &BTreeSet<(&str, &str)>, job: &str, row: impl Fn(&str) -> Job) -> Graph {
         let mut neighbours: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-        for line in csv.lines().take(LINES_MAX) {
-            match line.splitn(4, ',').collect::<Vec<_>>()[..] {
-                ["node", name, result, state] => drop(states.insert(name, (result, state))),
-                ["on", name, result] => drop(conditions.insert(name, result)),
-                ["link", parent, child] if links.insert((parent, child)) => {
-                    neighbours.entry(parent).or_default().push(child);
-                    neighbours.entry(child).or_default().push(parent);
-                }
-                _ => {}
-            }
+        for &(parent, child) in links {
+            neighbours.entry(parent).or_default().push(child);
+            neighbours.entry(child).or_default().push(parent);
         }
         let mut graph = Graph::default();
         let mut indices: BTreeMap<&str, usize> = BTreeMap::new();
@@ -91,13 +99,7 @@ impl Graph {
             let start = graph.nodes.len();
             let (family, is_cut) = family(first, &neighbours, NODES_MAX - start);
             for name in family {
-                let (result, state) = states.get(name).copied().unwrap_or_default();
-                let job = Job {
-                    status: result.to_string(),
-                    state: state.to_string(),
-                    on: conditions.get(name).copied().unwrap_or_default().into(),
-                    ..Job::default()
-                };
+                let job = row(name);
                 indices.insert(name, graph.nodes.len());
                 graph.nodes.push(Node {
                     name: name.to_string(),
@@ -175,4 +177,27 @@ fn family<'a>(
     let is_cut = found.len() > most;
     found.truncate(most);
     (found, is_cut)
+}
+
+#[test]
+fn a_graph_has_children_right_of_parents_and_is_bounded() {
+    let links = [
+        ("z", "b"),
+        ("z", "c"),
+        ("b", "a"),
+        ("c", "a"),
+        ("z", "a"),
+        ("x", "y"),
+    ];
+    let places = |job: &str| {
+        let graph = Graph::of(&links.into(), job, |_| Job::default());
+        let place = |node: &Node| format!("{}{}{}", node.name, node.column, node.row);
+        Vec::from_iter(graph.nodes.iter().map(place)).join(" ")
+    };
+    assert_eq!(places(""), "a20 b10 c11 z00 x02 y12");
+    assert_eq!(places("y"), "y10 x00");
+    let names = Vec::from_iter((0..900).map(|number| number.to_string()));
+    let ring = (0..900).map(|at| (&*names[at], &*names[(at + 1) % 900]));
+    let ring = Graph::of(&ring.collect(), "", |_| Job::default());
+    assert_eq!((ring.nodes.len(), ring.more), (200, true));
 }

@@ -1,9 +1,9 @@
-//! Jobs and their runs, from Chronos' API.
+//! Jobs and their runs.
 
+use super::protocol::Question;
 use super::report::report;
-use super::{Call, Connection, HeldWork, Rows, Scheduler, Stop, Wanted, with_query};
+use super::{Connection, HeldWork, ListedDefinition, Rows, Scheduler, Stop, Wanted};
 use crate::answer::Refusal;
-use crate::link::encoded;
 use crate::time::{Moment, clock_millis};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -348,47 +348,120 @@ pub fn instant(text: &str) -> Option<Moment> {
     }
 }
 
-pub(crate) fn jobs(to: &mut Connection<'_>, wanted: &Wanted<'_>) -> Result<Rows<Job>, Stop> {
-    #[derive(Deserialize)]
-    struct Listed {
-        total: usize,
-        #[serde(default)]
-        counts: BTreeMap<String, u32>,
-        #[serde(default)]
-        held: HeldWork,
-        jobs: Vec<Job>,
+/// Asks for one page of jobs.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct ListJobs {
+    /// A part of the name.
+    pub name: String,
+    /// The wanted last results, separated by commas. Empty for all.
+    pub status: String,
+    pub offset: usize,
+    pub limit: usize,
+}
+
+impl Question for ListJobs {
+    const NAME: &'static str = "jobs";
+    type Answer = JobPage;
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct JobPage {
+    pub total: usize,
+    pub counts: BTreeMap<String, u32>,
+    pub held: HeldWork,
+    pub jobs: Vec<Job>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ShowJob {
+    pub name: String,
+}
+
+impl Question for ShowJob {
+    const NAME: &'static str = "job";
+    type Answer = JobDetail;
+}
+
+/// Asks for one page of definitions, each with its counters and the rest of its schedule.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct ListJobDefinitions {
+    pub offset: usize,
+    pub limit: usize,
+}
+
+impl Question for ListJobDefinitions {
+    const NAME: &'static str = "job-definitions";
+    type Answer = DefinitionPage;
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct DefinitionPage {
+    pub total: usize,
+    pub definitions: Vec<Value>,
+}
+
+/// A job's definition as a user would write it: with its defaults, but without empty keys.
+#[must_use]
+pub fn settings(job: &tepui_jobs::Job, default_user: &str) -> Value {
+    let mut definition = tepui_formats::chronos::write::definition(job, default_user);
+    if let Some(keys) = definition.as_object_mut() {
+        let is_empty = super::editor::is_empty;
+        keys.retain(|key, value| !JOB_STATUS_KEYS.contains(&&**key) && !is_empty(value));
     }
-    let query = [
-        ("name", wanted.name),
-        ("status", wanted.status),
-        ("offset", &wanted.offset.to_string()),
-        ("limit", &wanted.limit.to_string()),
-    ];
-    let listed: Listed = to.get(with_query("/scheduler/status", &query))?;
+    definition
+}
+
+const SEE_JOBS: &str = "See the list of jobs, or `tepui queue` for batch work.";
+
+/// The message for a job that does not exist.
+#[must_use]
+pub fn unknown(name: &str) -> String {
+    format!("There is no job {name}. {SEE_JOBS}")
+}
+
+pub(crate) fn jobs(to: &mut Connection<'_>, wanted: &Wanted<'_>) -> Result<Rows<Job>, Stop> {
+    let page = to.query(&ListJobs {
+        name: wanted.name.to_string(),
+        status: wanted.status.to_string(),
+        offset: wanted.offset,
+        limit: wanted.limit,
+    })?;
     Ok(Rows {
-        counts: listed.counts,
-        held: listed.held,
-        ..wanted.rows(to.scheduler(), listed.jobs, listed.total)
+        counts: page.counts,
+        held: page.held,
+        ..wanted.rows(to.scheduler(), page.jobs, page.total)
     })
 }
 
-/// Fetches a job's details. Returns `None` if there is no such job.
-fn find(to: &mut Connection<'_>, name: &str) -> Result<Option<JobDetail>, Stop> {
-    let [reply] = to.ask([status_of(name)])?;
-    found(to, reply)
+/// The definitions of many jobs, for `tepui rehearse`.
+pub(crate) fn definitions(
+    to: &mut Connection<'_>,
+    wanted: &Wanted<'_>,
+) -> Result<Rows<ListedDefinition>, Stop> {
+    let page = to.query(&ListJobDefinitions {
+        offset: wanted.offset,
+        limit: wanted.limit,
+    })?;
+    let listed = |definition| ListedDefinition {
+        definition,
+        progress: None,
+    };
+    let items = page.definitions.into_iter().map(listed).collect();
+    Ok(wanted.rows(to.scheduler(), items, page.total))
 }
 
-pub(crate) fn status_of(name: &str) -> Call {
-    Call::get(format!("/scheduler/status/{}?next=5", encoded(name)))
-}
-
-/// Parses the scheduler's reply to the [`status_of`] request into a job's details. `None` if the
-/// job does not exist.
-pub(crate) fn found(to: &Connection<'_>, reply: &super::Reply) -> Result<Option<JobDetail>, Stop> {
-    if reply.status == 404 {
-        return Ok(None);
+pub(crate) fn job(to: &mut Connection<'_>, name: &str) -> Result<JobDetail, Stop> {
+    let mut job = match to.query(&ShowJob { name: name.into() }) {
+        Err(Stop::Refused(Refusal::NotFound(..))) => {
+            let text = format!("There is no job {name}.");
+            return Err(Refusal::NotFound(text, SEE_JOBS.to_string()).into());
+        }
+        answer => answer?,
+    };
+    // Handlers index the definition, which panics for another type.
+    if !job.definition.is_object() {
+        return Err(super::connection::unreadable().into());
     }
-    let mut job: JobDetail = reply.read()?;
     job.scheduler = to.scheduler().clone();
     job.row.waiting.truncate(LISTED_MAX);
     for names in [&mut job.next_runs, &mut job.children, &mut job.row.parents] {
@@ -403,38 +476,7 @@ pub(crate) fn found(to: &Connection<'_>, reply: &super::Reply) -> Result<Option<
             attempts.drain(..attempts.len().saturating_sub(ATTEMPTS_MAX));
         }
     }
-    let keys = job
-        .definition
-        .as_object_mut()
-        .ok_or_else(super::connection::unreadable)?;
-    // Keep `runAsUser` even if it is empty, because API clients read it. It is empty if the agent
-    // chooses the user.
-    let is_shown = |key: &str, value: &_| key == "runAsUser" || !super::editor::is_empty(value);
-    keys.retain(|key, value| !JOB_STATUS_KEYS.contains(&&**key) && is_shown(key, value));
-    Ok(Some(job))
-}
-
-pub(crate) fn job(to: &mut Connection<'_>, name: &str) -> Result<JobDetail, Stop> {
-    let next = "See the list of jobs, or `tepui queue` for batch work.".to_string();
-    let unknown = || Refusal::NotFound(format!("There is no job {name}."), next).into();
-    find(to, name)?.ok_or_else(unknown)
-}
-
-/// The next scheduled times of a schedule. Fails if it is invalid.
-pub(crate) fn due(
-    to: &mut Connection<'_>,
-    schedule: &str,
-    zone: &str,
-) -> Result<Vec<String>, Stop> {
-    #[derive(Deserialize)]
-    struct Listed {
-        #[serde(rename = "nextRuns")]
-        times: Vec<String>,
-    }
-    let query = [("schedule", schedule), ("zone", zone)];
-    let Listed { mut times } = to.get(with_query("/scheduler/preview?next=5", &query))?;
-    times.truncate(5);
-    Ok(times)
+    Ok(job)
 }
 
 #[test]
@@ -449,7 +491,7 @@ fn schedules_and_missed_runs_are_named() {
     ] {
         assert_eq!(in_words(schedule), words);
     }
-    let job = serde_json::json!({ "status": "fresh", "lastRun": { "outcome": "missed" } });
+    let job = serde_json::json!({ "status": "fresh", "last_run": { "status": "missed" } });
     assert_eq!(Job::deserialize(job).unwrap().word(), "missed");
 }
 

@@ -7,15 +7,15 @@
 
 mod absent;
 pub(crate) mod apps;
-mod calendar;
+pub mod calendar;
 mod connection;
 pub mod definitions;
 pub(crate) mod deployments;
 pub mod editor;
-mod graph;
+pub mod graph;
 mod group;
 mod held;
-pub(crate) mod jobs;
+pub mod jobs;
 mod listing;
 pub mod named;
 pub mod named_volumes;
@@ -75,7 +75,7 @@ pub(crate) use crate::answer::Stop;
 pub(crate) use crate::text::counted;
 pub(crate) use apps::absolute;
 pub(crate) use calendar::calendar;
-pub(crate) use definitions::{definition_at, definitions};
+pub(crate) use definitions::definition_at;
 pub(crate) use deployments::deployments;
 pub(crate) use graph::graph;
 pub(crate) use group::group;

@@ -1,8 +1,9 @@
 //! Submissions and their members, from the queue of `tepui cron`.
 
+use super::protocol::Question;
 use super::report::report;
 use super::settings::{Setting, of_job};
-use super::{Call, Connection, Rows, Scheduler, Stop, Wanted, counted, with_query};
+use super::{Connection, Rows, Scheduler, Stop, Wanted, counted};
 use crate::answer::Refusal;
 use crate::text::{ended, separated};
 use crate::time::{Moment, span};
@@ -10,8 +11,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fmt;
-
-pub(crate) const PATH: &str = "/scheduler/queue";
 
 /// The states of submissions that have not finished, as a filter.
 pub const UNFINISHED: &str = "waiting,running";
@@ -336,8 +335,8 @@ pub struct Queue {
 }
 
 report! {
-    /// The scheduler's response to `GET /scheduler/queue`.
-    #[derive(Debug, Deserialize)]
+    /// One page of submissions, and the users of the queue.
+    #[derive(Debug, Default, Serialize, Deserialize)]
     pub struct Listed {
         pub total: usize => "total",
         pub counts: BTreeMap<String, u32> => "counts",
@@ -346,17 +345,45 @@ report! {
     }
 }
 
-report! {
-    /// The scheduler's response to the dry run of a submission. The amounts are those of one task.
-    #[derive(Debug, Default, Deserialize)]
-    #[serde(default)]
-    pub struct Checked {
-        pub members: u64 => "members",
-        pub cpus: f64 => "cpus" as float,
-        pub mem: f64 => "mem" as float,
-        pub gpus: u32 => "gpus",
-        pub hints: Vec<String> => "hints",
-    }
+/// Asks for one page of submissions. Empty texts select all.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct ListSubmissions {
+    /// A part of the name.
+    pub name: String,
+    /// The wanted states, separated by commas.
+    pub status: String,
+    pub submitter: String,
+    pub offset: usize,
+    pub limit: usize,
+}
+
+impl Question for ListSubmissions {
+    const NAME: &'static str = "submissions";
+    type Answer = Listed;
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct ShowSubmission {
+    pub id: u64,
+    /// The index of the first member. Without it, a large array lists members that failed or run.
+    pub from: Option<u32>,
+    /// The maximum number of members.
+    pub limit: usize,
+    /// Whether to omit what takes long to compute: the position and the indices.
+    pub is_brief: bool,
+}
+
+impl Question for ShowSubmission {
+    const NAME: &'static str = "submission";
+    type Answer = SubmissionDetail;
+}
+
+const SEE_QUEUE: &str = "See the queue.";
+
+/// The message for a submission that does not exist.
+#[must_use]
+pub fn unknown(name: &str) -> String {
+    format!("There is no submission {name}. {SEE_QUEUE}")
 }
 
 pub(crate) fn list(
@@ -364,15 +391,13 @@ pub(crate) fn list(
     wanted: &Wanted<'_>,
     submitter: &str,
 ) -> Result<Queue, Stop> {
-    let query = [
-        ("name", wanted.name),
-        ("status", wanted.status),
-        ("submitter", submitter),
-        ("offset", &wanted.offset.to_string()),
-        ("limit", &wanted.limit.to_string()),
-    ];
-    let [reply] = to.ask([Call::get(with_query(PATH, &query))])?;
-    let mut listed: Listed = reply.read()?;
+    let mut listed = to.query(&ListSubmissions {
+        name: wanted.name.to_string(),
+        status: wanted.status.to_string(),
+        submitter: submitter.to_string(),
+        offset: wanted.offset,
+        limit: wanted.limit,
+    })?;
     listed.users.truncate(LISTED_MAX);
     let rows = Rows {
         counts: listed.counts,
@@ -391,19 +416,20 @@ pub(crate) fn one(
 ) -> Result<SubmissionDetail, Stop> {
     let unknown = || {
         let text = format!("There is no submission {name}.");
-        Refusal::NotFound(text, "See the queue.".to_string())
+        Refusal::NotFound(text, SEE_QUEUE.to_string())
     };
     let address = Address::parse(name).ok_or_else(unknown)?;
-    let query = match address.index {
-        Some(index) => format!("?from={index}&limit=1&brief={is_brief}"),
-        None if is_brief => "?limit=1&brief=true".to_string(),
-        None => String::new(),
+    let is_short = is_brief || address.index.is_some();
+    let question = ShowSubmission {
+        id: address.id,
+        from: address.index,
+        limit: if is_short { 1 } else { LISTED_MAX },
+        is_brief,
     };
-    let [reply] = to.ask([Call::get(format!("{PATH}/{}{query}", address.id))])?;
-    if reply.status == 404 {
-        return Err(unknown().into());
-    }
-    let mut view: SubmissionDetail = reply.read()?;
+    let mut view = match to.query(&question) {
+        Err(Stop::Refused(Refusal::NotFound(..))) => return Err(unknown().into()),
+        answer => answer?,
+    };
     view.scheduler = to.scheduler().clone();
     view.members.truncate(LISTED_MAX);
     for member in &mut view.members {

@@ -1,4 +1,4 @@
-//! Handles the requests that change jobs.
+//! Turns the requests of Chronos' API that change jobs into intents.
 
 use crate::chronos::error::{Refusal, aside};
 use crate::chronos::parameters::switch;
@@ -16,8 +16,8 @@ use tepui_api::schedulers::ChangeReport;
 use tepui_core::access::{Action, Object};
 use tepui_core::ids::TaskId;
 use tepui_core::time::Wall;
-use tepui_formats::chronos::read;
-use tepui_jobs::{Done, Job, JobName, Orphans, Post, Request, Trigger, format_utc};
+use tepui_formats::chronos::{self, read};
+use tepui_jobs::{Done, Intent, Job, JobName, Jobs, Orphans, Post, Trigger, format_utc};
 
 /// The maximum number of jobs in one request. It is limited because the scheduler is blocked while
 /// it stores them.
@@ -36,7 +36,7 @@ pub async fn answer(
     body: Bytes,
 ) -> Result<Response, Refusal> {
     let hints = Hints::default();
-    let request = match &change {
+    let intent = match &change {
         Change::PostScheduled => post(false, one(api, body, &hints).await?)?,
         Change::PostDependent => post(true, one(api, body, &hints).await?)?,
         Change::PostMany => post_many(api, body, hints.clone()).await?,
@@ -55,41 +55,40 @@ pub async fn answer(
                 ..ChangeReport::default()
             }));
         }
-        Change::Delete(name) => Request::Delete {
+        Change::Delete(name) => Intent::Delete {
             name: JobName::new(name)?,
             orphans: match switch(parameters, "force")? {
                 true => Orphans::Inherit,
                 false => Orphans::Refuse,
             },
         },
-        Change::Run(name) | Change::OpenRun(name) => Request::Run {
+        Change::Run(name) | Change::OpenRun(name) => Intent::Run {
             name: JobName::new(name)?,
             arguments: parameters.get("arguments").unwrap_or_default().to_owned(),
         },
-        Change::MarkSuccess(name) => Request::MarkSuccess {
+        Change::MarkSuccess(name) => Intent::MarkSuccess {
             name: JobName::new(name)?,
         },
-        Change::Kill(name) => Request::Kill {
+        Change::Kill(name) => Intent::Kill {
             name: JobName::new(name)?,
         },
-        Change::KillAll => Request::KillAll,
-        Change::Release(name) => Request::Release {
+        Change::KillAll => Intent::KillAll,
+        Change::Release(name) => Intent::Release {
             name: JobName::new(name)?,
         },
-        Change::Complete(id) => Request::Complete {
+        Change::Complete(id) => Intent::Complete {
             task_id: task_id(id)?,
             status: number(body, "statusCode").await?,
         },
-        Change::Progress(id) => Request::Progress {
+        Change::Progress(id) => Intent::Progress {
             task_id: task_id(id)?,
             elements: number(body, "numAdditionalElementsProcessed").await?,
         },
     };
-    if let Request::Post(posts) = &request {
+    if let Intent::Post(posts) = &intent {
         check_secrets(api, posts, &hints).await?;
     }
-    api.check(&request).await?;
-    let mut answer = match (change, api.instance.ask(request).await??) {
+    let mut answer = match (change, api.carry_out(intent.into()).await?) {
         (Change::OpenRun(_), Done::Queued { run, due }) => {
             let run = json!({ "id": run, "due": format_utc(due) });
             (StatusCode::CREATED, write::json(&run)).into_response()
@@ -111,22 +110,33 @@ pub async fn answer(
 
 /// Warns about missing secrets.
 async fn check_secrets(api: &Api, posts: &[Post], hints: &Hints) -> Result<(), Refusal> {
-    let jobs: Vec<_> = posts
-        .iter()
-        .map(|post| Arc::clone(&post.job))
-        .filter(|job| !job.secrets.is_empty())
-        .collect();
-    if jobs.is_empty() {
-        return Ok(());
+    let jobs = posts.iter().map(|post| Arc::clone(&post.job)).collect();
+    for hint in missing_secrets(api, jobs).await?.into_iter().flatten() {
+        hints.add(&hint);
     }
-    let hints = hints.clone();
-    let warn = api.instance.read(move |all, _| {
+    Ok(())
+}
+
+/// For each job, a hint if one of its secrets does not exist.
+pub async fn missing_secrets(
+    api: &Api,
+    jobs: Vec<Arc<Job>>,
+) -> Result<Vec<Option<String>>, Refusal> {
+    if jobs.iter().all(|job| job.secrets.is_empty()) {
+        return Ok(vec![None; jobs.len()]);
+    }
+    let hints = api.instance.read(move |all: &Jobs, _| {
         let missing = |job: &Arc<Job>| all.secrets().hint(job.name.as_str(), &job.secrets);
-        jobs.iter()
-            .filter_map(missing)
-            .for_each(|hint| hints.add(&hint));
+        jobs.iter().map(missing).collect()
     });
-    Ok(warn.await?)
+    Ok(hints.await?)
+}
+
+/// Reads a job with this scheduler's defaults. A job without a trigger runs once, at `now`.
+pub fn read_job(api: &Api, job: &Value, now: Wall, hints: &Hints) -> Result<Post, chronos::Error> {
+    let post = read::post(job, &api.settings.defaults, now)?;
+    hints.collect(|hints| read::add_hints(job, &post.job, hints));
+    Ok(post)
 }
 
 pub(crate) fn parse(body: &[u8]) -> Result<Value, String> {
@@ -164,18 +174,15 @@ async fn number<T: TryFrom<i64> + Send + 'static>(
 }
 
 async fn one(api: &Api, body: Bytes, hints: &Hints) -> Result<Post, Refusal> {
-    let settings = Arc::clone(&api.settings);
+    let api = api.clone();
     let hints = hints.clone();
     aside(effort(&body), move || {
-        let job = parse(&body)?;
-        let post = read::post(&job, &settings.defaults, now())?;
-        hints.collect(|hints| read::add_hints(&job, &post.job, hints));
-        Ok(post)
+        Ok(read_job(&api, &parse(&body)?, now(), &hints)?)
     })
     .await
 }
 
-fn post(needs_parents: bool, post: Post) -> Result<Request, Refusal> {
+fn post(needs_parents: bool, post: Post) -> Result<Intent, Refusal> {
     let name = &post.job.name;
     match (needs_parents, &post.job.trigger) {
         (false, Trigger::Parents(_)) => Err(format!(
@@ -184,12 +191,12 @@ fn post(needs_parents: bool, post: Post) -> Result<Request, Refusal> {
         (true, Trigger::Schedule(_) | Trigger::Manual) => Err(format!(
             "job '{name}' has no parents: name them, or post it to /scheduler/iso8601"
         ))?,
-        _ => Ok(Request::Post(vec![post])),
+        _ => Ok(Intent::Post(vec![post])),
     }
 }
 
-async fn post_many(api: &Api, body: Bytes, hints: Hints) -> Result<Request, Refusal> {
-    let settings = Arc::clone(&api.settings);
+async fn post_many(api: &Api, body: Bytes, hints: Hints) -> Result<Intent, Refusal> {
+    let api = api.clone();
     aside(effort(&body), move || {
         let list = parse(&body)?;
         let list = list.as_array().filter(|list| list.len() <= POSTS_MAX);
@@ -198,13 +205,11 @@ async fn post_many(api: &Api, body: Bytes, hints: Hints) -> Result<Request, Refu
         ))?;
         let now = now();
         let read = |(index, job)| {
-            let post = read::post(job, &settings.defaults, now)
-                .map_err(|why| format!("entry {index} of the list: {why}"))?;
-            hints.collect(|hints| read::add_hints(job, &post.job, hints));
-            Ok(post)
+            read_job(&api, job, now, &hints)
+                .map_err(|why| format!("entry {index} of the list: {why}"))
         };
         let posts: Result<_, String> = list.iter().enumerate().map(read).collect();
-        Ok(Request::Post(posts?))
+        Ok(Intent::Post(posts?))
     })
     .await
 }

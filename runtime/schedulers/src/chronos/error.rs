@@ -5,6 +5,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
 use tepui_jobs::Error;
+use tepui_workload::KeyError;
 
 /// Builds an error response with a JSON body such as `{"status": "400 Bad Request", "message":
 /// ..}`.
@@ -47,9 +48,12 @@ impl From<Error> for Refusal {
     fn from(error: Error) -> Refusal {
         let status = match error {
             Error::Queue(error) => return Refusal::from(error),
-            Error::HasChildren { .. } | Error::Limit { .. } | Error::NotHeld(_) => {
-                StatusCode::CONFLICT
-            }
+            Error::HasChildren { .. }
+            | Error::Limit { .. }
+            | Error::NotHeld(_)
+            | Error::Stale(_)
+            | Error::Key(KeyError::Reused) => StatusCode::CONFLICT,
+            Error::Forbidden(_) => StatusCode::FORBIDDEN,
             // Chronos returns 400 for unknown jobs and tasks too.
             _ => StatusCode::BAD_REQUEST,
         };

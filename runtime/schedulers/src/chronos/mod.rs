@@ -1,15 +1,18 @@
-//! Chronos' REST API for the job scheduler. It covers Chronos 2.4 and 3.0, plus some extra paths
-//! for the web UI and commands.
+//! Chronos' REST API for the job scheduler. It covers Chronos 2.4 and 3.0, plus some extra paths.
 //!
 //! - `route`: parses a method and path into a request.
 //! - `write`: formats the scheduler's state as JSON and text. `tepui-formats` reads and writes the
 //!   definitions.
 //! - `changes` and `queries`: the handlers.
+//! - `native`: the masters' own protocol, which the web UI and the commands use.
+//! - `intents`: how each of these routes changes the scheduler.
 //! - `queue`: the routes of the queue, which Chronos does not have.
 //! - `notify`: notifications about failures.
 
 mod changes;
 mod error;
+mod intents;
+mod native;
 mod notify;
 mod parameters;
 mod queries;
@@ -153,6 +156,8 @@ async fn answer(
         Ok(Route::Change(change)) => changes::answer(&api, change, &parameters, body).await,
         Ok(Route::Query(query)) => queries::answer(&api, query, &parameters).await,
         Ok(Route::Queue(route)) => queue::answer(&api, route, &parameters, body).await,
+        Ok(Route::Question(name)) => native::answer(&api, &name, &parameters).await,
+        Ok(Route::Order(route)) => native::order(&api, &route, body).await,
         Err(refusal) => Err(refusal),
     };
     answer.unwrap_or_else(Refusal::into_response)

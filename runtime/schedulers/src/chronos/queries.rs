@@ -12,12 +12,15 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
-use tepui_api::schedulers::{self, HeldWork, Report};
-use tepui_core::access::Action;
+use tepui_api::schedulers::jobs::ListJobs;
+use tepui_api::schedulers::{self, HeldWork, JobDetail, Report};
 use tepui_core::time::{Now, Wall};
 use tepui_formats::marathon::write::object;
-use tepui_jobs::{Calendar, Error, JobName, JobStatus, Jobs, Schedule, format_utc, parse_time};
+use tepui_jobs::{
+    Calendar, Error, JobName, JobStatus, Jobs, Schedule, Waiting, format_utc, parse_time,
+};
 
 /// The cost of examining one job, expressed as bytes of JSON parsed, for [`aside`].
 const JOB_BYTES: usize = 64;
@@ -60,14 +63,15 @@ pub async fn answer(api: &Api, query: Query, asked: &Parameters) -> Result<Respo
             let totals = api.instance.read(|jobs, _| metrics::of(jobs)).await?;
             metrics::prometheus(&totals).into_response()
         }
-        Query::Statuses => statuses(api, asked).await?,
-        Query::Status(name) => detail(api, &name, asked).await?,
-        Query::Calendar => calendar(api, asked).await?,
+        Query::Statuses => list_statuses(api, asked).await?,
+        Query::Status(name) => show_status(api, &name, asked).await?,
+        Query::Calendar => show_calendar(api, asked).await?,
         Query::Preview => preview(asked)?,
     })
 }
 
-async fn all(api: &Api) -> Result<Vec<Arc<JobStatus>>, Refusal> {
+/// The jobs that the caller may see, in the order of their names.
+pub async fn all(api: &Api) -> Result<Vec<Arc<JobStatus>>, Refusal> {
     let copy = |jobs: &Jobs, _| jobs.jobs().cloned().collect();
     let mut jobs: Vec<Arc<JobStatus>> = api.instance.read(copy).await?;
     jobs.retain(|one| sees(&api.caller, &one.job().name));
@@ -76,7 +80,7 @@ async fn all(api: &Api) -> Result<Vec<Arc<JobStatus>>, Refusal> {
 
 async fn one(api: &Api, name: &str) -> Result<Arc<JobStatus>, Refusal> {
     let name = JobName::new(name)?;
-    api.require(Action::ViewJobs, &name)?;
+    api.require_view(&name)?;
     let find = move |jobs: &Jobs, _| jobs.job(name.as_str()).cloned().ok_or(name);
     api.instance.read(find).await?.map_err(unknown)
 }
@@ -111,18 +115,23 @@ async fn search(
     .await
 }
 
-async fn statuses(api: &Api, asked: &Parameters) -> Result<Response, Refusal> {
-    let offset = parameter(asked, "offset", 0, usize::MAX)?;
-    let limit = parameter(asked, "limit", 1_000, 10_000)?;
-    let part = asked.get("name").unwrap_or_default().to_owned();
-    let last = asked.get("status").unwrap_or_default().to_owned();
+/// One page of the jobs that match a [`ListJobs`].
+pub struct Statuses {
+    now: Wall,
+    pub total: usize,
+    pub counts: BTreeMap<String, u32>,
+    pub held: HeldWork,
+    pub jobs: Vec<(Arc<JobStatus>, Vec<Waiting>)>,
+}
+
+pub async fn statuses(api: &Api, asked: ListJobs) -> Result<Statuses, Refusal> {
     let caller = api.caller.clone();
     let read = move |jobs: &Jobs, now: Now| {
-        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+        let mut counts: BTreeMap<&str, u32> = BTreeMap::new();
         let mut chosen = Vec::new();
         let mut held = HeldWork::default();
         let is_named = |one: &&Arc<JobStatus>| {
-            one.job().name.as_str().contains(&part) && sees(&caller, &one.job().name)
+            one.job().name.as_str().contains(&asked.name) && sees(&caller, &one.job().name)
         };
         for one in jobs.jobs().filter(is_named) {
             if one.is_held() {
@@ -132,44 +141,64 @@ async fn statuses(api: &Api, asked: &Parameters) -> Result<Response, Refusal> {
             *counts.entry(outcome).or_default() += 1;
             // Check at most four words, since there are only four outcomes. This limits the work
             // for a very long parameter.
-            if last.is_empty() || last.split(',').take(4).any(|word| word == outcome) {
+            let mut wanted = asked.status.split(',').take(4);
+            if asked.status.is_empty() || wanted.any(|word| word == outcome) {
                 chosen.push(one);
             }
         }
         held.submissions.extend(queue::held(&caller, jobs.queue()));
-        let page = chosen
-            .iter()
-            .skip(offset)
-            .take(limit)
-            .map(|one| (Arc::clone(one), jobs.why_waiting(one.job().name.as_str())));
-        (
-            now.wall,
-            chosen.len(),
-            json!(counts),
+        // A trial cluster runs nothing, so it needs no decision.
+        if tepui_http::secure::is_trial() {
+            held = HeldWork::default();
+        }
+        let page = chosen.iter().skip(asked.offset).take(asked.limit);
+        let page = page.map(|one| (Arc::clone(one), jobs.why_waiting(one.job().name.as_str())));
+        Statuses {
+            now: now.wall,
+            total: chosen.len(),
+            counts: counts
+                .into_iter()
+                .map(|(word, count)| (word.into(), count))
+                .collect(),
             held,
-            page.collect::<Vec<_>>(),
-        )
+            jobs: page.collect(),
+        }
     };
-    let (now, total, counts, held, page) = api.instance.read(read).await?;
-    // A trial cluster runs nothing, so it needs no decision.
-    let held = if held.is_empty() || tepui_http::secure::is_trial() {
+    Ok(api.instance.read(read).await?)
+}
+
+async fn list_statuses(api: &Api, asked: &Parameters) -> Result<Response, Refusal> {
+    let asked = ListJobs {
+        offset: parameter(asked, "offset", 0, usize::MAX)?,
+        limit: parameter(asked, "limit", 1_000, 10_000)?,
+        name: asked.get("name").unwrap_or_default().to_owned(),
+        status: asked.get("status").unwrap_or_default().to_owned(),
+    };
+    let found = statuses(api, asked).await?;
+    let held = if found.held.is_empty() {
         String::new()
     } else {
-        format!("\"held\":{},", json!(held))
+        format!("\"held\":{},", json!(found.held))
     };
     let open = format!(
-        "{{\"now\":\"{}\",\"total\":{total},\"counts\":{counts},{held}\"jobs\":[",
-        format_utc(now)
+        "{{\"now\":\"{}\",\"total\":{},\"counts\":{},{held}\"jobs\":[",
+        format_utc(found.now),
+        found.total,
+        json!(found.counts)
     );
-    Ok(list::json(&open, page, "]}", |(one, waiting)| {
+    Ok(list::json(&open, found.jobs, "]}", |(one, waiting)| {
         write::item(&status::row(one, waiting))
     }))
 }
 
-async fn detail(api: &Api, name: &str, asked: &Parameters) -> Result<Response, Refusal> {
-    let next = parameter(asked, "next", 10, 1_000)?;
+/// A job's status, and its details with `next` scheduled times, but without its definition.
+pub async fn detail(
+    api: &Api,
+    name: &str,
+    next: usize,
+) -> Result<(Arc<JobStatus>, JobDetail), Refusal> {
     let name = JobName::new(name)?;
-    api.require(Action::ViewJobs, &name)?;
+    api.require_view(&name)?;
     let read = move |jobs: &Jobs, _| {
         let one = jobs.job(name.as_str()).cloned().ok_or(name.clone())?;
         let children: Vec<JobName> = jobs.children(&name).cloned().collect();
@@ -178,14 +207,21 @@ async fn detail(api: &Api, name: &str, asked: &Parameters) -> Result<Response, R
     let (one, waiting, mut children) = api.instance.read(read).await?.map_err(unknown)?;
     children.retain(|child| sees(&api.caller, child));
     let mut detail = status::detail(&one, &waiting, next);
-    detail.definition = write::job(&one, api.user());
     detail.children = children.iter().map(ToString::to_string).collect();
+    Ok((one, detail))
+}
+
+async fn show_status(api: &Api, name: &str, asked: &Parameters) -> Result<Response, Refusal> {
+    let (one, mut detail) = detail(api, name, parameter(asked, "next", 10, 1_000)?).await?;
+    detail.definition = write::job(&one, api.user());
     Ok(write::bytes(object(|json| {
         detail.write(json);
         json.put("runsLeft", one.runs_left());
         json.put("zoneRules", one.zone_rules());
-        let basis = tepui_api::change::job_basis(one.job(), &api.settings.defaults, api.user());
-        json.put("basis", &basis);
+        json.put(
+            "basis",
+            status::basis(&one, &api.settings.defaults, api.user()),
+        );
         json.values("missingParents", one.missing_parents());
         json.put("frameworkId", &api.instance.status().framework_id);
     })))
@@ -196,21 +232,32 @@ fn time(asked: &Parameters, key: &str, default: Wall) -> Result<Wall, String> {
     time.map_err(|error| format!("'{key}': {error}"))
 }
 
-async fn calendar(api: &Api, asked: &Parameters) -> Result<Response, Refusal> {
+async fn show_calendar(api: &Api, asked: &Parameters) -> Result<Response, Refusal> {
     let from = time(asked, "from", changes::now())?;
     let to = time(asked, "to", Wall(from.0 + DAY_MILLIS))?;
     let limit = parameter(asked, "limit", 200, 1_000)?;
     let each = parameter(asked, "perJob", 100, 1_000)?;
+    let calendar = calendar(api, from..to, limit, each).await?;
+    aside(usize::MAX, move || Ok(write::report(&calendar))).await
+}
+
+/// The runs in `range` of at most `limit` jobs, with at most `each` scheduled times of a job.
+pub async fn calendar(
+    api: &Api,
+    range: Range<Wall>,
+    limit: usize,
+    each: usize,
+) -> Result<schedulers::Calendar, Refusal> {
     let jobs = all(api).await?;
     aside(usize::MAX, move || {
         let mut rows = jobs
             .iter()
-            .filter_map(|one| status::between(one, from..to, each));
-        Ok(write::report(&schedulers::Calendar {
+            .filter_map(|one| status::between(one, range.clone(), each));
+        Ok(schedulers::Calendar {
             jobs: rows.by_ref().take(limit).collect(),
             more: rows.next().is_some(),
             ..schedulers::Calendar::default()
-        }))
+        })
     })
     .await
 }

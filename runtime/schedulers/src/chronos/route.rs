@@ -5,12 +5,17 @@ use crate::chronos::{PREFIXES, queue};
 use crate::instance::unescaped;
 use axum::http::{Method, StatusCode};
 use std::time::Duration;
+use tepui_api::schedulers::protocol;
 use tepui_jobs::Statistics;
 
 pub enum Route {
     Change(Change),
     Query(Query),
     Queue(queue::Route),
+    /// A read by a master, with the last part of its path.
+    Question(String),
+    /// A plan or a change by a master, with the last part of its path.
+    Order(String),
 }
 
 /// A request that changes jobs. The strings are job names or task ids.
@@ -54,6 +59,11 @@ const METHODS: [&str; 4] = ["GET", "POST", "PUT", "DELETE"];
 
 impl Route {
     pub fn of(method: &Method, path: &str) -> Result<Route, Refusal> {
+        match path.strip_prefix(protocol::PREFIX) {
+            Some(name) if method.is_safe() => return Ok(Route::Question(name.to_owned())),
+            Some(name) if method == Method::POST => return Ok(Route::Order(name.to_owned())),
+            _ => {}
+        }
         let below = PREFIXES
             .iter()
             .find_map(|prefix| path.strip_prefix(prefix))

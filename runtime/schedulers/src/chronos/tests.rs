@@ -421,7 +421,7 @@ async fn keys_that_refer_to_no_secret_are_ignored() {
 
 /// Three clients of one scheduler: an administrator, and two who may run and operate the jobs
 /// `shop-%`.
-fn teams() -> [Client; 3] {
+pub(super) fn teams() -> [Client; 3] {
     use tepui_core::access::{Rights, Verb};
     let router = Client::router();
     let of = |may| {

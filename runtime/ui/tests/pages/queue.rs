@@ -2,6 +2,7 @@
 
 use crate::schedulers::exchange;
 use crate::{TestRequest, crawl, text};
+use tepui_api::change::Change;
 use tepui_api::sample::{self, Size};
 
 #[test]
@@ -27,15 +28,19 @@ fn a_submission_is_cancelled_only_after_a_confirmation() {
     let cluster = sample::cluster(Size::Small);
     let changes = |request| {
         let (response, calls) = exchange(request, &cluster, sample::reply);
-        let sent = calls.into_iter().filter(|call| call.method == "POST");
-        (response.status, Vec::from_iter(sent.map(|call| call.path)))
+        let applied = calls.iter().filter(|call| call.applies());
+        let sent = applied
+            .filter_map(sample::ordered)
+            .flat_map(|it| it.changes);
+        (response.status, Vec::from_iter(sent))
     };
     let form = TestRequest::get("/ui/change?do=cancel-submission&submission=2");
     assert_eq!(changes(form), (200, Vec::new()));
     let body = "do=cancel-submission&submission=2&confirmed=yes";
-    let (status, paths) = changes(TestRequest::post("/ui/change", body));
+    let (status, sent) = changes(TestRequest::post("/ui/change", body));
     assert_eq!(status, 303);
-    assert_eq!(paths, ["/scheduler/queue/2/cancel"]);
+    let submission = String::from("2");
+    assert_eq!(sent, [Change::CancelSubmission { submission }]);
     let body = "do=retry-submission&submission=2&confirmed=yes";
     let refused = changes(TestRequest::post("/ui/change", body));
     assert_eq!(refused, (400, Vec::new()));

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tepui_api::model::{Cluster, Framework};
 use tepui_api::rights::{Caller, Object, Policy, Verb};
 use tepui_api::sample::{self, Size};
-use tepui_api::schedulers::{Call, Graph, Reply, instant};
+use tepui_api::schedulers::{Call, Reply, instant};
 use tepui_api::time::Moment;
 use tepui_api::{Answer, Given, Need, Response};
 
@@ -238,14 +238,6 @@ fn the_editor_keeps_yaml_as_it_was_typed_until_a_field_changes() {
 }
 
 #[test]
-fn the_preview_refuses_to_delete_the_only_parent_of_a_job() {
-    let body = r#"{"do":"delete-job","job":"export","dry_run":true}"#;
-    let (answer, _) = send(TestRequest::post("/tepui/v1/change", body));
-    assert_eq!(answer.status, 400);
-    assert!(text(&answer).contains("only parent of report"));
-}
-
-#[test]
 fn a_short_version_selects_the_same_rollback() {
     let version = "2026-12-09T09:30:00.000Z";
     let short = tepui_api::schedulers::short_version(version);
@@ -376,34 +368,4 @@ fn the_editor_merges_the_fields_that_changed_into_the_json() {
         let page = text(&send(TestRequest::post(&address, &form)).0);
         assert!(page.contains(problem) && page.contains("value=\"kept\""));
     }
-}
-
-#[test]
-fn a_graph_has_children_right_of_parents_and_is_bounded() {
-    let cluster = sample::cluster(Size::Well);
-    let graph = |csv: &str, query: &str| {
-        let reply = |_: &Call| Reply {
-            status: 200,
-            total: None,
-            body: csv.into(),
-        };
-        let address = format!("/tepui/v1/graph?{query}");
-        let (answer, _) = exchange(TestRequest::get(&address), &cluster, reply);
-        serde_json::from_slice::<Graph>(&answer.body).unwrap()
-    };
-    let csv = "link,z,b\nlink,z,c\nlink,b,a\nlink,c,a\nlink,z,a\nlink,x,y\n";
-    let places = |graph: Graph| {
-        let places = graph
-            .nodes
-            .iter()
-            .map(|n| format!("{}{}{}", n.name, n.column, n.row));
-        places.collect::<Vec<_>>().join(" ")
-    };
-    assert_eq!(places(graph(csv, "")), "a20 b10 c11 z00 x02 y12");
-    assert_eq!(places(graph(csv, "job=y")), "y10 x00");
-    let ring: String = (0..900)
-        .map(|n| format!("link,{n},{}\n", (n + 1) % 900))
-        .collect();
-    let ring = graph(&ring, "");
-    assert_eq!((ring.nodes.len(), ring.more), (200, true));
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Failure;
-use tepui_jobs::{Answer, Config, Job, JobName, Jobs, Post, Request};
+use tepui_jobs::{Answer, Config, Intent, Job, JobName, Jobs, Post};
 use tepui_sim::replicated::{Process, Users};
 use tepui_workload::Constraint;
 
@@ -89,9 +89,7 @@ impl Users for Burst {
     fn on_wake(&mut self, cx: &mut Context<'_>, _: u64) {
         let due = cx.wall().0 - millis(cx.now()) + millis(self.settings.at);
         let numbers = (self.posted..self.settings.jobs).take(BATCH);
-        cx.request(Request::Post(
-            numbers.map(|one| self.job(one, due)).collect(),
-        ));
+        cx.request(Intent::Post(numbers.map(|one| self.job(one, due)).collect()).into());
     }
 
     fn on_answer(&mut self, cx: &mut Context<'_>, _: u64, result: Result<Answer, Failure>) {

@@ -4,7 +4,7 @@
 
 use super::draw::{pick, trigger};
 use super::series::{Period, Series, UTC};
-use super::{Broken, require};
+use super::{Broken, plans, require};
 use crate::successor;
 use std::sync::Arc;
 use tepui_core::ids::TaskId;
@@ -14,9 +14,10 @@ use tepui_core::scheduler::Event;
 use tepui_core::scheduler::replicated::{Entries, Replicated, Step};
 use tepui_core::time::{Now, Wall};
 use tepui_jobs::{
-    After, Answer, Cause, Config, Error, Job, JobName, JobStatus, Jobs, Orphans, Outcome, Output,
-    Phase, Request, Trigger,
+    After, Answer, Cause, Config, Error, Intent, Job, JobName, JobStatus, Jobs, Orphans, Outcome,
+    Output, Phase, Trigger,
 };
+use tepui_queue::{self as queue, Submission};
 
 const PURPOSE: &str = "jobs.requests-achieve-their-purpose";
 const CONTINUES: &str = "jobs.a-new-leader-continues";
@@ -30,14 +31,22 @@ struct Experiment {
     now: Now,
 }
 
-/// Compares `live` with a scheduler restored from `entries`, and runs one experiment on the
-/// restored scheduler. `entries` must contain all writes of `live`.
-pub(super) fn run(live: &Jobs, entries: Entries, now: Now, rng: &mut Rng) -> Result<(), Broken> {
-    let config = Config {
+fn config() -> Config {
+    Config {
         history: HISTORY,
         disable_after_failures: DISABLED_AFTER,
         ..Config::default()
-    };
+    }
+}
+
+fn post(job: Job) -> Intent {
+    Intent::Post(vec![job.into()])
+}
+
+/// Compares `live` with a scheduler restored from `entries`, and runs one experiment on the
+/// restored scheduler. `entries` must contain all writes of `live`.
+pub(super) fn run(live: &Jobs, entries: Entries, now: Now, rng: &mut Rng) -> Result<(), Broken> {
+    let config = config();
     let successor_of = |jobs: &Jobs, entries: &Entries| {
         let next = successor::restore(&config, now, entries).map_err(|why| (CONTINUES, why))?;
         successor::compare_jobs(jobs, &next).map_err(|found| (CONTINUES, found))?;
@@ -56,13 +65,14 @@ pub(super) fn run(live: &Jobs, entries: Entries, now: Now, rng: &mut Rng) -> Res
     let status = pick(rng, &all);
     let is_running = |one: &&Arc<JobStatus>| running_task(one).is_some();
     let busy = all.iter().find(is_running).unwrap_or(status);
-    match rng.below(7) {
+    match rng.below(8) {
         0 => experiment.mark_success(status)?,
         1 => experiment.kill_all(&all)?,
         2 => experiment.delete(status)?,
         3 => experiment.reschedule(status)?,
         4 => experiment.report(busy, *pick(rng, &[0, 7]), rng.chance(1, 2))?,
         5 => experiment.fail(busy)?,
+        6 => experiment.submit(status)?,
         _ => experiment.ask_for_the_impossible(status)?,
     }
     successor_of(&experiment.jobs, &experiment.entries).map(drop)
@@ -85,13 +95,15 @@ impl Experiment {
         result
     }
 
-    fn answer(&mut self, request: Request) -> Answer {
+    fn answer(&mut self, intent: Intent) -> Answer {
         let now = self.now;
-        self.step(|jobs, step| jobs.on_request(now, request, step))
+        self.step(|jobs, step| jobs.on_request(now, intent.into(), step))
     }
 
-    fn request(&mut self, request: Request) -> Result<(), Broken> {
-        match self.answer(request) {
+    fn request(&mut self, intent: Intent) -> Result<(), Broken> {
+        plans::check(&self.jobs, self.now, &intent)?;
+        plans::check_next_leader(&self.jobs, &config(), &self.entries, self.now, &intent)?;
+        match self.answer(intent) {
             Ok(_) => Ok(()),
             Err(error) => Err((PURPOSE, format!("a valid request is rejected: {error}"))),
         }
@@ -140,7 +152,7 @@ impl Experiment {
         let name = &before.job().name;
         let children = self.children(name);
         let tasks = self.jobs.tasks();
-        self.request(Request::MarkSuccess { name: name.clone() })?;
+        self.request(Intent::MarkSuccess { name: name.clone() })?;
         self.expect(name, "count a success", |after| {
             let counters = after.counters();
             counters.success_count == before.counters().success_count + 1
@@ -165,7 +177,7 @@ impl Experiment {
     }
 
     fn kill_all(&mut self, all: &[Arc<JobStatus>]) -> Result<(), Broken> {
-        self.request(Request::KillAll)?;
+        self.request(Intent::KillAll)?;
         for before in all {
             self.expect(&before.job().name, "stop its runs", |after| {
                 let was_open = |id| before.runs().iter().any(|run| run.id == id);
@@ -180,7 +192,7 @@ impl Experiment {
         let name = &before.job().name;
         let children = self.children(name);
         let tasks = self.jobs.tasks();
-        self.request(Request::Delete {
+        self.request(Intent::Delete {
             name: name.clone(),
             orphans: Orphans::Inherit,
         })?;
@@ -215,7 +227,7 @@ impl Experiment {
             period: Period::Real(1_000_001),
             count: Some(5),
         };
-        self.request(Request::post(Job {
+        self.request(post(Job {
             trigger: trigger(series),
             ..Job::clone(before.job())
         }))?;
@@ -235,7 +247,7 @@ impl Experiment {
             return Ok(());
         };
         let name = &before.job().name;
-        self.request(Request::post(Job {
+        self.request(post(Job {
             is_async: true,
             data_processing: true,
             retries: 0,
@@ -243,7 +255,7 @@ impl Experiment {
         }))?;
         for elements in [2, 3] {
             let task_id = task_id.clone();
-            self.request(Request::Progress { task_id, elements })?;
+            self.request(Intent::Progress { task_id, elements })?;
         }
         for is_report in [is_early, !is_early] {
             self.expect(name, "wait for its task and its report", |after| {
@@ -251,7 +263,7 @@ impl Experiment {
             })?;
             if is_report {
                 let task_id = task_id.clone();
-                self.request(Request::Complete { task_id, status })?;
+                self.request(Intent::Complete { task_id, status })?;
             } else {
                 self.end_task(&task_id, TaskState::Finished);
             }
@@ -274,7 +286,7 @@ impl Experiment {
         let Some((_, task_id)) = running_task(before) else {
             return Ok(());
         };
-        self.request(Request::post(Job {
+        self.request(post(Job {
             retries: 0,
             ..Job::clone(before.job())
         }))?;
@@ -286,13 +298,43 @@ impl Experiment {
         })
     }
 
+    /// Takes a submission through each request of the queue, so that their plans are checked.
+    fn submit(&mut self, like: &JobStatus) -> Result<(), Broken> {
+        let mut template = like.job().template();
+        // The queue refuses some constraints of jobs.
+        template.constraints.clear();
+        let submit = queue::Request::Submit(Arc::new(Submission {
+            key: Some("experiment".into()),
+            array: "1-3".parse().ok(),
+            ..Submission::new("work", "ann", template)
+        }));
+        for _ in 0..2 {
+            self.request(Intent::Queue(submit.clone()))?;
+        }
+        let id = self
+            .jobs
+            .queue()
+            .summaries()
+            .next_back()
+            .map_or(0, |it| it.id);
+        for request in [
+            queue::Request::Cancel(id),
+            queue::Request::Retry(id),
+            queue::Request::Cancel(id),
+            queue::Request::Forget(id),
+        ] {
+            self.request(Intent::Queue(request))?;
+        }
+        Ok(())
+    }
+
     fn ask_for_the_impossible(&mut self, before: &JobStatus) -> Result<(), Broken> {
         let name = &before.job().name;
         let refused = |what: &str, is_refused: bool| {
             require(is_refused, PURPOSE, || format!("{what} {name} is accepted"))
         };
         for child in self.children(name) {
-            let answer = self.answer(Request::post(Job {
+            let answer = self.answer(post(Job {
                 trigger: Trigger::Parents([child.job().name.clone()].into()),
                 ..Job::clone(before.job())
             }));
@@ -300,15 +342,15 @@ impl Experiment {
             if child.job().trigger.parents().count() == 1 {
                 let name = name.clone();
                 let orphans = Orphans::Refuse;
-                let answer = self.answer(Request::Delete { name, orphans });
+                let answer = self.answer(Intent::Delete { name, orphans });
                 refused("the deletion of the only parent", answer.is_err())?;
             }
         }
-        self.request(Request::post(Job {
+        self.request(post(Job {
             disabled: true,
             ..Job::clone(before.job())
         }))?;
-        let answer = self.answer(Request::Run {
+        let answer = self.answer(Intent::Run {
             name: name.clone(),
             arguments: String::new(),
         });

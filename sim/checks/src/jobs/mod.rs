@@ -23,6 +23,9 @@
 //! | `jobs.nothing-is-early` | no kill, timeout or missed result comes before its time |
 //! | `jobs.nothing-is-late` | an idle leader has no overdue run, retry, time limit or kill |
 //! | `jobs.requests-achieve-their-purpose` | each request has its documented effect |
+//! | `jobs.plan-has-its-effects` | applying a fresh plan changes exactly what the plan lists |
+//! | `jobs.stale-plan-changes-nothing` | a plan from before another change is refused |
+//! | `jobs.key-has-one-effect` | a repeated key gets the first answer, also from the next leader |
 //! | `jobs.rules-are-followed` | runs, results, outputs, tasks and reasons match the reference |
 //! | `jobs.runs-are-placed-in-order` | runs that fit are launched by priority and scheduled time |
 //! | `jobs.due-times-follow-the-calendar` | cron lines, repeats and zones give the correct times |
@@ -39,6 +42,7 @@ mod launches;
 mod lockstep;
 mod model;
 mod owners;
+pub(crate) mod plans;
 mod processes;
 mod reference;
 mod rounds;

@@ -145,11 +145,12 @@ impl Generators {
     }
 
     fn compare_requests(&self, file: &str, prefix: &str, missing: &mut BTreeSet<String>) {
-        for variant in variants(&read(&path(file)), "Request") {
+        let owner = prefix.trim_start_matches("queue::");
+        for variant in variants(&read(&path(file)), owner) {
             let name = format!("{prefix}::{variant}");
             let mut rests = self.source.split(&name).skip(1);
             if rests.all(|rest| rest.starts_with(char::is_alphanumeric)) {
-                missing.insert(format!("{}/Request::{variant}", self.name));
+                missing.insert(format!("{}/{owner}::{variant}", self.name));
             }
         }
     }
@@ -173,6 +174,7 @@ fn each_field_setting_and_request_is_drawn_or_has_a_reason() {
     jobs.compare_definition("jobs", "Job", &mut missing);
     jobs.compare_settings("core/jobs/src/api/config.rs", &mut missing);
     jobs.compare_requests("core/jobs/src/api/request.rs", "Request", &mut missing);
+    jobs.compare_requests("core/jobs/src/api/request.rs", "Intent", &mut missing);
 
     let queue = Generators::new("queue", &["sim/workloads/src/sharing/queue"]);
     queue.compare_definition("queue", "Submission", &mut missing);

@@ -76,7 +76,11 @@ fn no_job_is_missed_while_an_agent_can_be_reached() {
 
 #[test]
 fn jobs_keep_their_promises_under_random_faults() {
-    let probes = ["jobs.successor-compared", "jobs.timeouts-examined"];
+    let probes = [
+        "jobs.successor-compared",
+        "jobs.timeouts-examined",
+        "jobs.plan-compared",
+    ];
     reach("jobs/swarm", 12, &probes);
     run("jobs/changes", 4);
 }

@@ -41,7 +41,7 @@ fn each_request_is_in_the_model_or_has_a_reason() {
         ("RoutingRequest", variants(routing, "RoutingRequest")),
         ("BackupRequest", variants(backups, "BackupRequest")),
         ("ProcedureRequest", variants(procedures, "ProcedureRequest")),
-        ("JobRequest", variants(jobs, "Request")),
+        ("JobIntent", variants(jobs, "Intent")),
     ];
     let mut listed: Vec<&str> = Vec::new();
     for line in LISTED.lines().filter(|line| !line.starts_with('#')) {

@@ -17,7 +17,7 @@ use tepui_core::scheduler::replicated::Failure;
 use tepui_core::time::Wall;
 use tepui_core::words::counted;
 use tepui_jobs::{
-    Answer, Config, Job, JobName, JobStatus, Jobs, Outcome, Output, Post, Request, Waiting,
+    Answer, Config, Intent, Job, JobName, JobStatus, Jobs, Outcome, Output, Post, Request, Waiting,
     format_utc,
 };
 use tepui_queue::{self as queue, TaskKey};
@@ -158,9 +158,9 @@ fn awaits_volumes(cx: &Context<'_>, jobs: &[JobVersion]) -> bool {
         return false;
     }
     let posts = jobs.iter().map(|(job, _)| Post::from(Job::clone(job)));
-    let request = Request::Post(posts.collect());
+    let intent = Intent::Post(posts.collect());
     cx.leader()
-        .is_none_or(|leader| leader.check(&request).is_err())
+        .is_none_or(|leader| leader.check(&intent).is_err())
 }
 
 impl JobUsers {
@@ -190,7 +190,7 @@ impl JobUsers {
             posts.push(Post::from(Job::clone(job)));
         }
         let names = posts.iter().map(|post| post.job.name.clone()).collect();
-        self.requests.push(cx, names, Request::Post(posts));
+        self.requests.push(cx, names, Intent::Post(posts).into());
     }
 
     fn start_member(&mut self, cx: &mut Context<'_>, process: &Process) {
@@ -388,7 +388,7 @@ impl Users for JobUsers {
         self.overlaps.on_end(name, process);
         let is_async = self.jobs[name].0.is_async;
         if is_async && let Some(status) = status {
-            let request = Request::Complete { task_id, status };
+            let request = Intent::Complete { task_id, status }.into();
             self.requests.push(cx, Vec::new(), request);
         }
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tepui_core::ids::TaskId;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Failure;
-use tepui_jobs::{Answer, Done, Jobs, Request};
+use tepui_jobs::{Answer, Done, Intent, Jobs};
 use tepui_queue::{self as queue, Counts, Submission, SubmissionId, TaskKey};
 use tepui_sim::replicated::{Finding, Process};
 use tepui_sim::scenario::{Behaviour, ExpectedSubmission};
@@ -95,7 +95,7 @@ impl Submissions {
             id: None,
             refusal: None,
         });
-        let request = Request::Queue(queue::Request::Submit(Arc::new(submission)));
+        let request = Intent::Queue(queue::Request::Submit(Arc::new(submission))).into();
         self.requests.push(cx, number, request);
     }
 

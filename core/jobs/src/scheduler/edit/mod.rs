@@ -110,6 +110,13 @@ impl Edit<'_> {
         self.set_job(Arc::new(Job { trigger, ..job }));
     }
 
+    pub(super) fn set_disabled(&mut self, disabled: bool) {
+        if self.status.job.disabled != disabled {
+            let job = Job::clone(&self.status.job);
+            self.set_job(Arc::new(Job { disabled, ..job }));
+        }
+    }
+
     fn set_job(&mut self, job: Arc<Job>) {
         // Drop the recorded results of the parents if the job now requires a different result. A
         // parent's success must not start a job that now waits for failures, nor the reverse.

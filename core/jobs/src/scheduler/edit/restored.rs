@@ -9,7 +9,7 @@ use crate::{Ending, JobStatus, Missed, OnPreempted, Outcome, Record, Run, Skippe
 use tepui_core::time::Wall;
 
 impl JobStatus {
-    /// Whether a run waits for a [`crate::Request::Release`].
+    /// Whether a run waits for a [`crate::Intent::Release`].
     #[must_use]
     pub fn is_held(&self) -> bool {
         self.runs().iter().any(|run| self.holds(run))

@@ -126,7 +126,7 @@ fn a_task_that_outlives_its_time_limit_is_killed() {
 fn an_aborted_run_does_not_time_out_while_its_end_is_unreported() {
     let mut bench = once(|job| job.time_limit = Some(seconds(10)));
     let task_id = bench.start();
-    bench.request(Request::Kill { name: name("a") }).unwrap();
+    bench.request(Intent::Kill { name: name("a") }).unwrap();
     bench.wait(20);
     // Like the answer to a reconciliation, this status does not say when the task ended.
     bench.update(&task_id, Killed);
@@ -172,7 +172,7 @@ fn a_longer_time_limit_does_not_hide_that_a_task_was_killed_for_the_previous_one
 fn a_kill_survives_a_failover_and_prevents_retries() {
     let mut bench = once(|_| ());
     let task_id = bench.start();
-    let answer = bench.request(Request::Kill { name: name("a") });
+    let answer = bench.request(Intent::Kill { name: name("a") });
     assert_eq!(answer, Ok(Done::Killed { runs: 1 }));
     bench.fail_over(1);
     assert_eq!(bench.killed.len(), 2);
@@ -190,7 +190,7 @@ fn an_asynchronous_run_needs_both_its_report_and_the_end_of_its_task() {
             let task_id = task_id.clone();
             let status = 7;
             if is_report {
-                drop(bench.request(Request::Complete { task_id, status }));
+                drop(bench.request(Intent::Complete { task_id, status }));
             } else {
                 bench.update(&task_id, Finished);
             }

@@ -7,6 +7,7 @@ mod mounts;
 mod network;
 mod parents;
 mod placement;
+mod plans;
 mod requests;
 mod restored;
 mod sharing;
@@ -152,7 +153,8 @@ impl Bench {
         self.step(|jobs, now, step| jobs.on_event(now, event, step));
     }
 
-    fn request(&mut self, request: Request) -> Answer {
+    fn request(&mut self, request: impl Into<Request>) -> Answer {
+        let request = request.into();
         let writes = self.steps_with_writes;
         let answer = self.step(|jobs, now, step| jobs.on_request(now, request, step));
         assert!(answer.is_ok() || writes == self.steps_with_writes);
@@ -166,7 +168,7 @@ impl Bench {
     fn run_now(&mut self, job: &str) {
         let name = name(job);
         let arguments = String::new();
-        self.request(Request::Run { name, arguments }).unwrap();
+        self.request(Intent::Run { name, arguments }).unwrap();
     }
 
     fn move_clock(&mut self, mono: Time) {

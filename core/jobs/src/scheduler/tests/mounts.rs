@@ -56,8 +56,8 @@ fn submission(job: &Job) -> Submission {
     Submission::new("a", "ann", job.template())
 }
 
-fn submit(submission: Submission) -> Request {
-    Request::Queue(tepui_queue::Request::Submit(Arc::new(submission)))
+fn submit(submission: Submission) -> Intent {
+    Intent::Queue(tepui_queue::Request::Submit(Arc::new(submission)))
 }
 
 /// A scheduler with one waiting run or member, whose volume is open on agent 1.
@@ -176,7 +176,7 @@ fn work_that_cannot_mount_its_volumes_is_refused() {
     ];
     for (volumes, wanted) in cases {
         let job = mounting(volumes);
-        for request in [submit(submission(&job)), Request::post(job)] {
+        for request in [submit(submission(&job)).into(), Request::post(job)] {
             let error = bench.request(request).unwrap_err().to_string();
             assert!(error.contains(wanted), "{error}");
         }

@@ -13,7 +13,7 @@ fn diamond() -> Bench {
     ];
     let posts = jobs.map(|job| Post::from(Job { retries: 0, ..job }));
     let mut bench = Bench::new();
-    bench.request(Request::Post(posts.to_vec())).unwrap();
+    bench.request(Intent::Post(posts.to_vec())).unwrap();
     bench
 }
 
@@ -72,7 +72,7 @@ fn rounds_wait_for_a_running_child_and_do_not_pile_up() {
     let mut bench = Bench::new();
     bench.post(manual("a"));
     bench.post(child("b", &["a"]));
-    let succeed = |bench: &mut Bench| bench.request(Request::MarkSuccess { name: name("a") });
+    let succeed = |bench: &mut Bench| bench.request(Intent::MarkSuccess { name: name("a") });
     succeed(&mut bench).unwrap();
     let first = bench.start();
     succeed(&mut bench).unwrap();
@@ -133,7 +133,7 @@ fn a_child_is_orphaned_only_on_request_and_then_inherits() {
     bench.post(child("both", &["a", "other"]));
     let delete = |orphans| {
         let name = name("a");
-        Request::Delete { name, orphans }
+        Intent::Delete { name, orphans }
     };
     let refused = bench.request(delete(Orphans::Refuse));
     assert!(matches!(refused, Err(Error::HasChildren { .. })));

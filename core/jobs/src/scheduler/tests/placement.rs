@@ -79,7 +79,7 @@ fn thousands_of_jobs_start_with_one_round_of_offers() {
     let mut bench = Bench::new();
     let job = |number| scheduled(&format!("job {number}"), "R/2026-01-01T00:00:01Z/P1D");
     let posts = (0..2_000).map(job).map(Post::from).collect();
-    bench.request(Request::Post(posts)).unwrap();
+    bench.request(Intent::Post(posts)).unwrap();
     bench.wait(1);
     let launched = bench.offer_agents(&["cpus:10;mem:20000;disk:30000"; 20]);
     assert_eq!(launched.len(), 2_000);
@@ -96,7 +96,7 @@ fn one_step_compiles_a_limited_number_of_patterns() {
         })
     };
     let posts = (0..100).map(job).collect();
-    bench.request(Request::Post(posts)).unwrap();
+    bench.request(Intent::Post(posts)).unwrap();
     assert_eq!((bench.offer().len(), bench.offer().len()), (64, 36));
 }
 
@@ -109,7 +109,7 @@ fn a_task_has_the_names_and_variables_of_chronos() {
     bench.post(job);
     let name = name("a b");
     let arguments = String::from("-o /tmp");
-    bench.request(Request::Run { name, arguments }).unwrap();
+    bench.request(Intent::Run { name, arguments }).unwrap();
     assert_eq!(bench.start().as_str(), format!("ct:{START}:0:a b:-o tmp"));
     assert_eq!(bench.launched[0].name, "ChronosTask:a b");
     let command = bench.launched[0].command.as_ref().unwrap();

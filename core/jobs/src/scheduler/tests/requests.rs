@@ -3,10 +3,10 @@
 use super::*;
 use TaskState::{Finished, Killed};
 
-fn delete(job: &str) -> Request {
+fn delete(job: &str) -> Intent {
     let name = name(job);
     let orphans = Orphans::Refuse;
-    Request::Delete { name, orphans }
+    Intent::Delete { name, orphans }
 }
 
 #[test]
@@ -100,7 +100,7 @@ fn a_batch_with_one_bad_job_changes_nothing() {
     ];
     for (jobs, message) in cases {
         let posts = [manual("good")].into_iter().chain(jobs).map(Post::from);
-        let error = bench.request(Request::Post(posts.collect())).unwrap_err();
+        let error = bench.request(Intent::Post(posts.collect())).unwrap_err();
         assert!(error.to_string().contains(message), "{error}");
         assert_eq!(bench.jobs.jobs().len(), 2);
     }
@@ -167,7 +167,7 @@ fn a_password_in_a_url_stays_out_of_the_tasks_id() {
     bench.post(manual("dump"));
     let arguments = String::from("--from postgres://ann:s3/cr@t@db/shop --to s3://a@b");
     let name = name("dump");
-    bench.request(Request::Run { name, arguments }).unwrap();
+    bench.request(Intent::Run { name, arguments }).unwrap();
     let tasks = bench.offer_agents(&["cpus:4;mem:4096;disk:4096"]);
     let expected = format!("{}--from postgresdbshop --to s3a@b", id(0, 0, "dump"));
     assert_eq!(tasks[0].as_str(), expected);

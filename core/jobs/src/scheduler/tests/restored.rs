@@ -19,7 +19,7 @@ impl Bench {
     }
 
     fn release(&mut self, job: &str) -> Answer {
-        self.request(Request::Release { name: name(job) })
+        self.request(Intent::Release { name: name(job) })
     }
 
     fn held_submissions(&self) -> Vec<u64> {
@@ -40,7 +40,7 @@ fn a_waiting_run_is_held_until_it_is_released_or_killed() {
     assert_eq!(bench.offer(), []);
     assert_eq!(bench.jobs.why_waiting("released"), [Waiting::Held]);
 
-    let kill = Request::Kill {
+    let kill = Intent::Kill {
         name: name("killed"),
     };
     bench.request(kill).unwrap();
@@ -93,7 +93,7 @@ fn scheduled_times_between_the_backup_and_the_restore_are_not_caught_up() {
     assert!(bench.status("all").is_held() && bench.status("never").is_held());
 
     // One kill drops all three times. The other job's held run expires with its window.
-    let kill = Request::Kill { name: name("all") };
+    let kill = Intent::Kill { name: name("all") };
     bench.request(kill).unwrap();
     assert!(!bench.status("all").is_held());
     assert_eq!(bench.status("all").totals().skipped, 3);
@@ -140,16 +140,16 @@ fn waiting_submissions_are_held() {
     assert_eq!(bench.held_submissions(), [1, 2]);
     assert_eq!(bench.jobs.why_submission_waits(1), Some(Wait::Held(1)));
 
-    bench.request(Request::Queue(ToQueue::Release(1))).unwrap();
-    bench.request(Request::Queue(ToQueue::Cancel(2))).unwrap();
+    bench.request(Intent::Queue(ToQueue::Release(1))).unwrap();
+    bench.request(Intent::Queue(ToQueue::Cancel(2))).unwrap();
     bench.fail_over(0);
     let task_id = bench.complete(TaskState::Finished);
     assert_eq!(task_id.as_str(), "ct:q1:1:released:0");
-    let refused = bench.request(Request::Queue(ToQueue::Release(2)));
+    let refused = bench.request(Intent::Queue(ToQueue::Release(2)));
     assert_eq!(refused, Err(tepui_queue::Error::NotHeld(2).into()));
 
     // A retry is the user's decision, and needs no release.
-    bench.request(Request::Queue(ToQueue::Retry(2))).unwrap();
+    bench.request(Intent::Queue(ToQueue::Retry(2))).unwrap();
     bench.fail_over(0);
     assert_eq!(bench.start().as_str(), "ct:q2:1:cancelled:0");
 }

@@ -137,7 +137,7 @@ fn a_run_that_has_reported_its_result_is_not_repeated_after_a_preemption() {
     });
     bench.run_now("a");
     let task_id = bench.start();
-    let report = Request::Complete {
+    let report = Intent::Complete {
         task_id: task_id.clone(),
         status: 0,
     };
@@ -179,7 +179,7 @@ fn a_run_that_a_user_has_killed_is_not_queued_again_after_a_preemption() {
     let mut bench = Bench::new();
     submit(&mut bench, "a", 1, false);
     let task_id = bench.start();
-    bench.request(Request::Kill { name: name("a") }).unwrap();
+    bench.request(Intent::Kill { name: name("a") }).unwrap();
     preempt(&mut bench, &task_id, TaskState::Killed);
     assert_eq!(bench.results("a"), [(Outcome::Failed, 1)]);
 }

@@ -16,6 +16,7 @@ fn the_schema_only_grows() {
     tracer.trace::<UsedIds>("deleted/");
     tracer.trace::<(u64, DefaultSize)>("settings");
     tracer.trace::<tepui_workload::Conventions>("earlier-conventions");
+    tracer.trace::<tepui_workload::RequestResult<Done>>("request:");
     let schema = tracer.schema(Some(wire::VERSION));
     schema.pin(env!("CARGO_MANIFEST_DIR"));
 }

@@ -6,7 +6,7 @@ use tepui_queue::{MemberState, Submission};
 pub(super) fn submit(bench: &mut Bench, job: &Job) {
     let submission = Submission::new(job.name.as_str(), "ann", job.template());
     let request = tepui_queue::Request::Submit(Arc::new(submission));
-    bench.request(Request::Queue(request)).unwrap();
+    bench.request(Intent::Queue(request)).unwrap();
 }
 
 #[test]

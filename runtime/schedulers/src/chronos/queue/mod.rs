@@ -1,7 +1,4 @@
 //! The API of the queue, below `/scheduler/queue`.
-//!
-//! The permissions for a submission are those for a job with its name. In addition, only its
-//! submitter or an operator may change it.
 
 mod read;
 #[cfg(test)]
@@ -9,6 +6,7 @@ mod tests;
 mod write;
 
 use super::error::{Refusal, aside};
+use super::intents::Wish;
 use super::parameters::{parameter, switch};
 use super::write::{json as respond, report};
 use super::{Api, changes};
@@ -17,13 +15,14 @@ use crate::instance::Parameters;
 use axum::body::Bytes;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tepui_api::schedulers::queue::{Checked, Listed};
-use tepui_core::access::{Action, Object, Verb};
+use tepui_api::change::words::jobs::Work;
+use tepui_api::schedulers::queue::{ListSubmissions, Listed, ShowSubmission, SubmissionDetail};
+use tepui_core::access::{Action, Object};
 use tepui_core::time::Now;
-use tepui_jobs::Jobs;
+use tepui_jobs::{Intent, Job, Jobs, Prerequisites};
 use tepui_process::access::Caller;
 use tepui_queue::{
     Done, Error, INDEX_MAX, MemberState, MemberStatus, Queue, Request, Submission, SubmissionId,
@@ -74,14 +73,38 @@ pub async fn answer(
     body: Bytes,
 ) -> Result<Response, Refusal> {
     match route {
-        Route::List => list(api, asked).await,
-        Route::Show(id) => show(api, id, asked).await,
+        Route::List => Ok(report(&list(api, list_question(asked)?).await?)),
+        Route::Show(id) => Ok(report(&show(api, show_question(id, asked)?).await?)),
         Route::Submit => submit(api, body, switch(asked, "dryRun")?).await,
-        Route::Cancel(id) => change(api, id, "cancel", Request::Cancel(id)).await,
-        Route::Retry(id) => change(api, id, "retry", Request::Retry(id)).await,
-        Route::Release(id) => change(api, id, "release", Request::Release(id)).await,
-        Route::Forget(id) => change(api, id, "delete", Request::Forget(id)).await,
+        Route::Cancel(id) => change(api, Request::Cancel(id)).await,
+        Route::Retry(id) => change(api, Request::Retry(id)).await,
+        Route::Release(id) => change(api, Request::Release(id)).await,
+        Route::Forget(id) => change(api, Request::Forget(id)).await,
     }
+}
+
+fn list_question(asked: &Parameters) -> Result<ListSubmissions, String> {
+    let text = |key| asked.get(key).unwrap_or_default().to_owned();
+    Ok(ListSubmissions {
+        offset: parameter(asked, "offset", 0, usize::MAX)?,
+        limit: parameter(asked, "limit", LISTED, LISTED_MAX)?,
+        name: text("name"),
+        status: text("status"),
+        submitter: text("submitter"),
+    })
+}
+
+fn show_question(id: SubmissionId, asked: &Parameters) -> Result<ShowSubmission, String> {
+    let from = match asked.get("from") {
+        Some(_) => Some(parameter(asked, "from", 0, INDEX_MAX as usize)? as u32),
+        None => None,
+    };
+    Ok(ShowSubmission {
+        id,
+        from,
+        limit: parameter(asked, "limit", LISTED, LISTED_MAX)?,
+        is_brief: switch(asked, "brief")?,
+    })
 }
 
 fn sees(caller: &Caller, summary: &Summary) -> bool {
@@ -93,6 +116,16 @@ pub fn held(caller: &Caller, queue: &Queue) -> impl Iterator<Item = SubmissionId
     (queue.held()).filter(move |id| visible(caller, queue, *id).is_ok())
 }
 
+/// The unfinished submissions that the caller may see.
+pub async fn unfinished(api: &Api) -> Result<Vec<Summary>, Refusal> {
+    let caller = api.caller.clone();
+    let read = move |jobs: &Jobs, _| {
+        let is_wanted = |one: &Summary| !one.counts.is_finished() && sees(&caller, one);
+        jobs.queue().summaries().filter(is_wanted).collect()
+    };
+    Ok(api.instance.read(read).await?)
+}
+
 /// A hidden submission is reported as unknown, because a refusal would reveal its name.
 fn visible(caller: &Caller, queue: &Queue, id: SubmissionId) -> Result<Summary, Error> {
     match queue.summary(id) {
@@ -101,57 +134,70 @@ fn visible(caller: &Caller, queue: &Queue, id: SubmissionId) -> Result<Summary, 
     }
 }
 
-async fn ask(api: &Api, request: Request) -> Result<Done, Refusal> {
-    let request = tepui_jobs::Request::Queue(request);
-    match api.instance.ask(request).await?? {
+async fn ask(api: &Api, wish: Wish) -> Result<Done, Refusal> {
+    match api.carry_out(wish).await? {
         tepui_jobs::Done::Queue(done) => Ok(done),
         other => unreachable!("the queue answered {other:?}"),
+    }
+}
+
+/// Reads a submission. Also returns the job that each of its members runs.
+pub fn read_submission(
+    api: &Api,
+    definition: Value,
+    hints: &Hints,
+) -> Result<(Arc<Job>, Submission), Refusal> {
+    let posted = read::posted(definition, &api.settings.defaults, hints)?;
+    let submission = posted.submission(owner(&api.caller, &posted)?);
+    Ok((posted.job, submission))
+}
+
+pub fn wish(job: &Arc<Job>, submission: Submission) -> Wish {
+    Wish {
+        intent: Intent::Queue(Request::Submit(Arc::new(submission))),
+        submitted: Some(Arc::clone(job)),
+    }
+}
+
+pub fn work(submission: &Submission) -> Work {
+    let needs = &submission.template.needs;
+    Work {
+        members: submission.indices().len(),
+        hosts: submission.hosts,
+        cpus: needs.cpus.to_f64(),
+        mem: needs.mem.to_f64(),
+        gpus: needs.gpus,
+        is_revocable: needs.accepts_revocable,
     }
 }
 
 async fn submit(api: &Api, body: Bytes, is_dry_run: bool) -> Result<Response, Refusal> {
     let hints = Hints::default();
     let collected = hints.clone();
-    let defaults = api.settings.defaults;
-    let posted = aside(changes::effort(&body), move || {
-        read::posted(changes::parse(&body)?, &defaults, &collected)
+    let reader = api.clone();
+    let read = aside(changes::effort(&body), move || {
+        read_submission(&reader, changes::parse(&body)?, &collected)
     });
-    let posted = posted.await?;
-    let checked = api.check_job(&posted.job);
-    if is_dry_run {
-        api.caller.audit_only_refusals();
+    let (job, submission) = read.await?;
+    let work = work(&submission);
+    let wish = wish(&job, submission);
+    if let [Some(hint)] = &changes::missing_secrets(api, vec![job]).await?[..] {
+        hints.add(hint);
     }
-    checked?;
-    api.check_segments(&posted.job)?;
-    api.check_mounts(&posted.job).await?;
-    let submission = posted.submission(owner(&api.caller, &posted)?);
-    submission.validate()?;
-    warn_of_missing_secrets(api, &submission, &hints).await?;
     if is_dry_run {
-        let names = submission.volume_names();
-        let check = move |jobs: &Jobs, _| jobs.volumes().check(&names);
-        if !posted.job.mounts().is_empty()
-            && let Err(why) = api.instance.read(check).await?
-        {
-            let field = String::from("volume");
-            let why = why.to_string();
-            return Err(Error::Invalid { field, why }.into());
-        }
-        let needs = &submission.template.needs;
-        return Ok(report(&Checked {
-            members: submission.indices().len(),
-            cpus: needs.cpus.to_f64(),
-            mem: needs.mem.to_f64(),
-            gpus: needs.gpus,
-            hints: hints.list(),
-        }));
+        api.plan(wish, Prerequisites::Required).await??;
+        return Ok(respond(&json!({
+            "members": work.members,
+            "cpus": work.cpus,
+            "mem": work.mem,
+            "gpus": work.gpus,
+            "hints": hints.list(),
+        })));
     }
-    let name = submission.name.clone();
-    let done = ask(api, Request::Submit(Arc::new(submission))).await?;
+    let done = ask(api, wish).await?;
     let Done::Submitted { id, is_repeat } = done else {
         unreachable!("the queue answered a submission with {done:?}");
     };
-    api.caller.specify(&format!("submit {id}, job {name}"));
     let status = if is_repeat {
         StatusCode::OK
     } else {
@@ -175,47 +221,9 @@ fn owner<'a>(caller: &'a Caller, posted: &'a read::Posted) -> Result<&'a str, Re
     }
 }
 
-async fn warn_of_missing_secrets(
-    api: &Api,
-    submission: &Submission,
-    hints: &Hints,
-) -> Result<(), Refusal> {
-    let secrets = submission.template.spec.secrets.clone();
-    if secrets.is_empty() {
-        return Ok(());
-    }
-    let name = submission.name.clone();
-    let missing = move |jobs: &Jobs, _| jobs.secrets().hint(&name, &secrets);
-    if let Some(hint) = api.instance.read(missing).await? {
-        hints.add(&hint);
-    }
-    Ok(())
-}
-
-/// Sends `request` for an existing submission. `verb` names it for the audit log and for refusals.
-async fn change(
-    api: &Api,
-    id: SubmissionId,
-    verb: &str,
-    request: Request,
-) -> Result<Response, Refusal> {
-    let caller = api.caller.clone();
-    let find = move |jobs: &Jobs, _| visible(&caller, jobs.queue(), id);
-    let Summary { submission, .. } = api.instance.read(find).await??;
-    let caller = &api.caller;
-    let forbidden = |why| Refusal(StatusCode::FORBIDDEN, why);
-    let object = Object::job(&submission.name);
-    let rights = caller.rights();
-    let is_operator = rights.is_admin() || rights.may.contains(&Verb::Operate);
-    if !is_operator && caller.name() != Some(submission.owner.as_str()) {
-        let owner = &submission.owner;
-        let what = format!("{verb} submission {id} of {owner}: that needs the verb 'operate'");
-        return Err(forbidden(caller.forbid(Action::RunJobs, &object, &what)));
-    }
-    let decided = caller.decide(Action::RunJobs, &object);
-    decided.map_err(|refusal| forbidden(refusal.message))?;
-    caller.specify(&format!("{verb} {id}, {object}"));
-    Ok(match ask(api, request).await? {
+/// Sends `request` for an existing submission.
+async fn change(api: &Api, request: Request) -> Result<Response, Refusal> {
+    Ok(match ask(api, Intent::Queue(request).into()).await? {
         Done::Cancelled { members } | Done::Retried { members } | Done::Released { members } => {
             respond(&json!({ "members": members }))
         }
@@ -223,13 +231,15 @@ async fn change(
     })
 }
 
-async fn list(api: &Api, asked: &Parameters) -> Result<Response, Refusal> {
-    let offset = parameter(asked, "offset", 0, usize::MAX)?;
-    let limit = parameter(asked, "limit", LISTED, LISTED_MAX)?;
-    let text = |key| asked.get(key).unwrap_or_default().to_owned();
-    let part = text("name");
-    let submitter = text("submitter");
-    let states = states(&text("status"))?;
+pub async fn list(api: &Api, asked: ListSubmissions) -> Result<Listed, Refusal> {
+    let ListSubmissions {
+        name: part,
+        status,
+        submitter,
+        offset,
+        limit,
+    } = asked;
+    let states = states(&status)?;
     let caller = api.caller.clone();
     let read = move |jobs: &Jobs, now: Now| {
         let queue = jobs.queue();
@@ -250,7 +260,7 @@ async fn list(api: &Api, asked: &Parameters) -> Result<Response, Refusal> {
         chosen.sort_by_key(|summary| summary.counts.is_finished());
         let total = chosen.len();
         let positions: BTreeMap<SubmissionId, usize> = queue.order().into_iter().zip(1..).collect();
-        let page = chosen.into_iter().skip(offset).take(limit);
+        let page = chosen.into_iter().skip(offset).take(limit.min(LISTED_MAX));
         let rows = page.map(|summary| Row {
             wait: jobs.why_submission_waits(summary.id),
             position: positions.get(&summary.id).copied(),
@@ -263,12 +273,12 @@ async fn list(api: &Api, asked: &Parameters) -> Result<Response, Refusal> {
     };
     let (total, counts, rows, mut users) = api.instance.read(read).await?;
     users.sort_by(|one, other| other.usage.total_cmp(&one.usage));
-    Ok(report(&Listed {
+    Ok(Listed {
         total,
         counts,
         submissions: rows.iter().map(write::row).collect(),
         users: users.iter().take(LISTED).map(write::user).collect(),
-    }))
+    })
 }
 
 /// Reads a list of states that are separated by commas.
@@ -288,13 +298,14 @@ fn states(text: &str) -> Result<Vec<MemberState>, String> {
     Ok(states)
 }
 
-async fn show(api: &Api, id: SubmissionId, asked: &Parameters) -> Result<Response, Refusal> {
-    let from = match asked.get("from") {
-        Some(_) => Some(parameter(asked, "from", 0, INDEX_MAX as usize)? as u32),
-        None => None,
-    };
-    let limit = parameter(asked, "limit", LISTED, LISTED_MAX)?;
-    let is_brief = switch(asked, "brief")?;
+pub async fn show(api: &Api, asked: ShowSubmission) -> Result<SubmissionDetail, Refusal> {
+    let ShowSubmission {
+        id,
+        from,
+        limit,
+        is_brief,
+    } = asked;
+    let limit = limit.min(LISTED_MAX);
     let caller = api.caller.clone();
     let read = move |jobs: &Jobs, _| {
         let queue = jobs.queue();
@@ -322,7 +333,7 @@ async fn show(api: &Api, id: SubmissionId, asked: &Parameters) -> Result<Respons
         })
     };
     let detail = api.instance.read(read).await??;
-    Ok(report(&write::detail(&detail, api.user())))
+    Ok(write::detail(&detail, api.user()))
 }
 
 /// The members of a large array that a user most likely looks for: those that failed or run.

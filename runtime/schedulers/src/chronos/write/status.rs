@@ -5,8 +5,10 @@ use std::ops::Range;
 use tepui_api::schedulers as api;
 use tepui_api::time::Moment;
 use tepui_core::time::Wall;
+use tepui_formats::chronos::read::Defaults;
 use tepui_jobs::{
-    Activity, Attempt, Cause, Ending, JobStatus, LastResult, Outcome, Phase, Record, Run, Waiting,
+    Activity, Attempt, Cause, Ending, JobStatus, LastResult, Outcome, Phase, Record, Run, Schedule,
+    Waiting,
 };
 
 pub fn last_result(status: &JobStatus) -> &'static str {
@@ -37,7 +39,7 @@ pub fn next_runs(status: &JobStatus) -> impl Iterator<Item = String> {
     calendar.flat_map(|calendar| status.next_runs().map(|due| calendar.format(due)))
 }
 
-fn state(status: &JobStatus) -> String {
+pub fn state(status: &JobStatus) -> String {
     match status.activity() {
         Activity::Idle => String::from("idle"),
         Activity::Queued => String::from("queued"),
@@ -97,6 +99,23 @@ pub fn detail(status: &JobStatus, waiting: &[Waiting], next: usize) -> api::JobD
         durations: super::statistics::histogram(&status.statistics()),
         ..api::JobDetail::default()
     }
+}
+
+/// The key `basis` of `/status/NAME`: the schedule as it was posted, and the scheduler's defaults.
+pub fn basis(status: &JobStatus, defaults: &Defaults, default_user: &str) -> Value {
+    // Leave out the schedule that the scheduler gives to a job without a trigger: its text lacks
+    // the start that it really has.
+    let is_as_posted =
+        |own: &&Schedule| Schedule::parse(own.text(), own.zone()).as_ref() == Ok(*own);
+    let posted = status.job().trigger.schedule().filter(is_as_posted);
+    json!({
+        "postedSchedule": posted.map_or("", Schedule::text),
+        "defaultUser": default_user,
+        "defaultCpus": defaults.cpus,
+        "defaultMem": defaults.mem,
+        "defaultDisk": defaults.disk,
+        "defaultEpsilonSeconds": defaults.epsilon.as_secs_f64(),
+    })
 }
 
 /// Formats a job's entry in `/calendar`, with at most `most` scheduled times. Returns `None` if the

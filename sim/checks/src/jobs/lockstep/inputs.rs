@@ -18,7 +18,7 @@ use std::time::Duration;
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::model::TaskStatus;
 use tepui_core::rng::Rng;
-use tepui_jobs::{Config, Job, JobName, Orphans, Phase, Request};
+use tepui_jobs::{Config, Intent, Job, JobName, Orphans, Phase};
 use tepui_workload::{DefaultUser, SecretVersions};
 
 /// One input for the scheduler and the reference. Durations and wall clock jumps are in seconds.
@@ -47,7 +47,12 @@ pub(super) enum Input {
     Update(Arc<TaskStatus>, News),
     /// The scheduler's call with these launches was dropped.
     Drop(Vec<TaskId>),
-    Request(Request, Plans),
+    Intent(Intent, Plans),
+    /// All secrets, or with `is_partial` only the changed ones.
+    Secrets {
+        versions: SecretVersions,
+        is_partial: bool,
+    },
 }
 
 impl fmt::Display for Input {
@@ -55,7 +60,7 @@ impl fmt::Display for Input {
         match self {
             Input::BeforeTimers { seconds, input } => write!(f, "{seconds} s later, {input}"),
             Input::Update(status, news) => write!(f, "{}: {news:?}", status.task_id),
-            Input::Request(Request::Post(posts), _) => {
+            Input::Intent(Intent::Post(posts), _) => {
                 let jobs = words::list(posts.iter().map(|post| words::job(&post.job)));
                 write!(f, "post {jobs:.2000}")
             }
@@ -83,8 +88,8 @@ fn name(text: &str) -> JobName {
     JobName::new(text).expect("it is a name")
 }
 
-fn request(request: Request) -> Input {
-    Input::Request(request, Plans::new())
+fn request(intent: Intent) -> Input {
+    Input::Intent(intent, Plans::new())
 }
 
 impl<'a> Inputs<'a> {
@@ -123,8 +128,8 @@ impl<'a> Inputs<'a> {
             // whichever job records the next result.
             let job = definitions::plain(name("ballast"));
             let name = job.name.clone();
-            self.prelude.push(request(Request::MarkSuccess { name }));
-            self.prelude.push(request(Request::post(job)));
+            self.prelude.push(request(Intent::MarkSuccess { name }));
+            self.prelude.push(request(Intent::Post(vec![job.into()])));
         }
         config
     }
@@ -165,7 +170,9 @@ impl<'a> Inputs<'a> {
                 Some(Input::Offer(_) | Input::Update(..) | Input::Disconnect) if !is_subscribed => {
                     continue;
                 }
-                Some(input @ (Input::Request(..) | Input::Update(..))) => input,
+                Some(input @ (Input::Intent(..) | Input::Secrets { .. } | Input::Update(..))) => {
+                    input
+                }
                 Some(input) => return Some(input),
             };
             if !self.rng.chance(1, 20) {
@@ -180,7 +187,7 @@ impl<'a> Inputs<'a> {
     fn clean_up(&mut self, reference: &Reference) -> Option<Input> {
         if let Some(name) = reference.jobs.keys().next().cloned() {
             let orphans = Orphans::Inherit;
-            return Some(request(Request::Delete { name, orphans }));
+            return Some(request(Intent::Delete { name, orphans }));
         }
         let task_id = reference.shared.unwanted.keys().next()?;
         Some(self.update(Kind::Killed, task_id.clone(), reference))
@@ -243,6 +250,10 @@ impl<'a> Inputs<'a> {
         let name = pick(self.rng, &self.mix.names).clone();
         let rng = &mut *self.rng;
         Some(request(match action {
+            Action::Revise if rng.chance(1, 8) => Intent::SetDisabled {
+                name,
+                disabled: rng.chance(1, 2),
+            },
             Action::Revise | Action::Reschedule => {
                 let post = self.change(reference, &name, matches!(action, Action::Reschedule))?;
                 return Some(self.post(vec![post]));
@@ -251,9 +262,9 @@ impl<'a> Inputs<'a> {
             Action::PostInvalid => {
                 let invalid = definitions::invalid(rng, self::name("flawed"));
                 let valid = definitions::plain(name);
-                Request::Post(vec![valid.into(), invalid.into()])
+                Intent::Post(vec![valid.into(), invalid.into()])
             }
-            Action::Delete => Request::Delete {
+            Action::Delete => Intent::Delete {
                 name,
                 orphans: *pick(rng, &[Orphans::Refuse, Orphans::Inherit]),
             },
@@ -265,16 +276,16 @@ impl<'a> Inputs<'a> {
                     3..20 => pick(rng, &ARGUMENTS).0.into(),
                     _ => String::new(),
                 };
-                Request::Run { name, arguments }
+                Intent::Run { name, arguments }
             }
-            Action::MarkSuccess => Request::MarkSuccess { name },
-            Action::Kill if rng.chance(1, 3) => Request::KillAll,
-            Action::Kill => Request::Kill { name },
-            Action::Complete => Request::Complete {
+            Action::MarkSuccess => Intent::MarkSuccess { name },
+            Action::Kill if rng.chance(1, 3) => Intent::KillAll,
+            Action::Kill => Intent::Kill { name },
+            Action::Complete => Intent::Complete {
                 status: *pick(rng, &[0, 0, 0, 1, 7, -1]),
                 task_id: self.reporting_task(reference)?,
             },
-            Action::Progress => Request::Progress {
+            Action::Progress => Intent::Progress {
                 elements: *pick(rng, &[1, 2, 5, 5, u64::MAX]),
                 task_id: self.reporting_task(reference)?,
             },
@@ -282,11 +293,11 @@ impl<'a> Inputs<'a> {
                 let existing = SECRETS.into_iter().filter(|_| rng.chance(3, 4));
                 let versions = existing.map(|secret| (secret.to_owned(), 1));
                 let versions = SecretVersions::new(versions.collect());
-                if rng.chance(1, 3) {
-                    Request::ChangedSecrets(versions)
-                } else {
-                    Request::Secrets(versions)
-                }
+                let is_partial = rng.chance(1, 3);
+                return Some(Input::Secrets {
+                    versions,
+                    is_partial,
+                });
             }
             _ => unreachable!("{action:?} is not a request"),
         }))

@@ -17,7 +17,7 @@ mod tasks;
 
 use super::reference::{IDS_KEPT, News, Plans, Reference};
 use super::series::{MINUTE, NEW_YEAR};
-use super::{Broken, Context, millis, report, require, words};
+use super::{Broken, Context, millis, plans, report, require, words};
 use crate::successor;
 use calls::Master;
 use inputs::{Input, Inputs};
@@ -33,7 +33,8 @@ use tepui_core::rng::Rng;
 use tepui_core::scheduler::Event;
 use tepui_core::scheduler::replicated::{Entries, Replicated, Step};
 use tepui_core::time::{Now, Time, Wall};
-use tepui_jobs::{Config, Jobs, Output, Request};
+use tepui_jobs::{Apply, Config, Intent, Jobs, Output, Request};
+use tepui_workload::SecretVersions;
 
 const RULES: &str = "jobs.rules-are-followed";
 const CONTINUES: &str = "jobs.a-new-leader-continues";
@@ -162,7 +163,11 @@ impl Lockstep {
                 let calls = self.event(&Event::LaunchDropped { task_ids });
                 self.check_calls(&calls)?;
             }
-            Input::Request(request, plans) => self.request(request, plans)?,
+            Input::Intent(intent, plans) => self.apply(intent, plans)?,
+            Input::Secrets {
+                versions,
+                is_partial,
+            } => self.set_secrets(versions, *is_partial)?,
         }
         self.run_until(self.now().mono)?;
         self.compare_jobs()?;
@@ -268,15 +273,44 @@ impl Lockstep {
         self.check_calls(&calls)
     }
 
-    fn request(&mut self, request: &Request, plans: &Plans) -> Result<(), Broken> {
+    fn set_secrets(&mut self, versions: &SecretVersions, is_partial: bool) -> Result<(), Broken> {
+        let request = if is_partial {
+            self.reference.secrets = self.reference.secrets.updated(versions);
+            Request::ChangedSecrets(versions.clone())
+        } else {
+            self.reference.secrets = versions.clone();
+            Request::Secrets(versions.clone())
+        };
+        let mut step = Step::default();
+        let answer = self.jobs.on_request(self.now(), request, &mut step);
+        require(answer.is_ok(), PURPOSE, || {
+            format!("secrets get {answer:?}")
+        })?;
+        let calls = self.finish(step);
+        self.check_calls(&calls)
+    }
+
+    fn apply(&mut self, intent: &Intent, plans: &Plans) -> Result<(), Broken> {
+        let now = self.now();
+        plans::check(&self.jobs, now, intent)?;
+        if matches!(intent, Intent::Run { .. }) {
+            let config = &self.reference.shared.config;
+            plans::check_next_leader(&self.jobs, config, &self.entries, now, intent)?;
+        }
+        // Timers may be overdue here, which must not make a fresh plan stale.
+        let plan = plans::plan(&self.jobs, now, intent);
+        let request = Request::Apply(Apply {
+            basis: plan.ok().map(|plan| plan.basis),
+            ..Apply::from(intent.clone())
+        });
         // A full store must reject posts, and must still accept deletions.
-        let is_post = matches!(request, Request::Post(_));
-        require(Jobs::grows_state(request) == is_post, PURPOSE, || {
+        let is_post = matches!(intent, Intent::Post(_));
+        require(Jobs::grows_state(&request) == is_post, PURPOSE, || {
             "a full store would reject the wrong requests".into()
         })?;
-        let objections = self.reference.objections(request);
+        let objections = self.reference.objections(intent);
         let mut step = Step::default();
-        let answer = self.jobs.on_request(self.now(), request.clone(), &mut step);
+        let answer = self.jobs.on_request(now, request, &mut step);
         if let Err(error) = &answer {
             self.probes.insert("jobs.lockstep-request-rejected");
             let mut kinds = objections.iter().map(discriminant);
@@ -289,7 +323,7 @@ impl Lockstep {
         require(objections.is_empty(), PURPOSE, || {
             format!("a request is accepted despite {objections:?}")
         })?;
-        let expected = Ok(self.reference.on_request(request, plans));
+        let expected = Ok(self.reference.on_intent(intent, plans));
         require(answer == expected, PURPOSE, || {
             format!("the answer is {answer:?}, not {expected:?}")
         })?;

@@ -2,8 +2,18 @@
 
 use super::{Owners, RequestKind};
 use crate::jobs::model::{BY_HAND, Change, Model};
-use crate::jobs::{Context, draw, words};
-use tepui_jobs::{Job, JobName, Orphans, Request, Schedule, Trigger};
+use crate::jobs::{Context, draw, plans, report, words};
+use tepui_jobs::{Intent, Job, JobName, Orphans, Schedule, Trigger};
+
+/// Checks the plan of `intent` on a copy of the leader, and sends it. Returns the request's id.
+fn send(cx: &mut Context<'_>, intent: Intent) -> u64 {
+    if let Some((jobs, now)) = cx.leader().zip(cx.leader_now()) {
+        let result = plans::check(jobs, now, &intent);
+        cx.probe("jobs.plan-compared");
+        report(cx, result);
+    }
+    cx.request(intent.into())
+}
 
 impl Owners {
     pub(super) fn act(&mut self, cx: &mut Context<'_>) {
@@ -80,7 +90,7 @@ impl Owners {
                 let run = status
                     .and_then(|status| status.runs().last())
                     .map(|run| run.id);
-                let id = cx.request(Request::Kill { name: name.clone() });
+                let id = send(cx, Intent::Kill { name: name.clone() });
                 self.open.insert(id, (name.clone(), RequestKind::Kill(run)));
             }
             4..=6 => {
@@ -88,10 +98,13 @@ impl Owners {
                 model.manual.0 += 1;
                 let job = name.clone();
                 let arguments = BY_HAND.to_owned();
-                let id = cx.request(Request::Run {
-                    name: job,
-                    arguments,
-                });
+                let id = send(
+                    cx,
+                    Intent::Run {
+                        name: job,
+                        arguments,
+                    },
+                );
                 self.open.insert(id, (name.clone(), RequestKind::Run));
             }
             choice => {
@@ -117,22 +130,28 @@ impl Owners {
             let is_open = |(job, asked): &(JobName, RequestKind)| {
                 job == name && *asked == RequestKind::Change
             };
-            let request = match &model.pending {
+            let intent = match &model.pending {
                 None => continue,
                 Some(_) if self.open.values().any(is_open) => continue,
-                Some(Change::Switch) => Request::post(model.job.clone()),
+                Some(Change::Switch) if model.created.is_none() => {
+                    Intent::Post(vec![model.job.clone().into()])
+                }
+                Some(Change::Switch) => Intent::SetDisabled {
+                    name: name.clone(),
+                    disabled: model.job.disabled,
+                },
                 Some(Change::Post(shown)) => {
                     let job = model.job.clone();
                     let trigger = shown.clone().map_or(job.trigger.clone(), Trigger::Schedule);
-                    Request::post(Job { trigger, ..job })
+                    Intent::Post(vec![Job { trigger, ..job }.into()])
                 }
-                Some(Change::Delete) => Request::Delete {
+                Some(Change::Delete) => Intent::Delete {
                     name: name.clone(),
                     orphans: Orphans::Refuse,
                 },
             };
             self.open
-                .insert(cx.request(request), (name.clone(), RequestKind::Change));
+                .insert(send(cx, intent), (name.clone(), RequestKind::Change));
         }
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::ids::TaskId;
 use tepui_jobs::{
-    Cause, Done, Error, Job, JobName, Orphans, Outcome, Output, Phase, Post, Request, Trigger,
+    Cause, Done, Error, Intent, Job, JobName, Orphans, Outcome, Output, Phase, Post, Trigger,
 };
 
 /// Generated definitions that must be rejected are marked with this `owner_name`.
@@ -35,19 +35,20 @@ fn limit(max: usize) -> Error {
 impl Reference {
     /// All reasons to reject the request. Only the variants of the errors are meaningful, not their
     /// fields.
-    pub fn objections(&self, request: &Request) -> Vec<Error> {
+    pub fn objections(&self, intent: &Intent) -> Vec<Error> {
         let mut errors = Vec::new();
-        match request {
-            Request::Post(posts) => return self.objections_to_posts(posts),
-            Request::Delete { name, .. }
-            | Request::Run { name, .. }
-            | Request::MarkSuccess { name }
-            | Request::Kill { name }
+        match intent {
+            Intent::Post(posts) => return self.objections_to_posts(posts),
+            Intent::Delete { name, .. }
+            | Intent::SetDisabled { name, .. }
+            | Intent::Run { name, .. }
+            | Intent::MarkSuccess { name }
+            | Intent::Kill { name }
                 if !self.jobs.contains_key(name) =>
             {
                 errors.push(Error::UnknownJob(name.clone()));
             }
-            Request::Delete { name, orphans } => {
+            Intent::Delete { name, orphans } => {
                 for child in self.children(name) {
                     let parents = self.jobs[&child].job.trigger.parents();
                     if *orphans == Orphans::Refuse && parents.count() == 1 {
@@ -56,7 +57,7 @@ impl Reference {
                     }
                 }
             }
-            Request::Run { name, arguments } => {
+            Intent::Run { name, arguments } => {
                 let model = &self.jobs[name];
                 let max = self.shared.config.open_runs_max;
                 if model.job.disabled {
@@ -69,28 +70,26 @@ impl Reference {
                     errors.push(limit(max));
                 }
             }
-            Request::Complete { task_id, .. } => match self.find_task(task_id) {
+            Intent::Complete { task_id, .. } => match self.find_task(task_id) {
                 None => errors.push(Error::UnknownTask(task_id.clone())),
                 Some((job, run)) if !job.is_async && run.phase != Phase::AwaitingReport => {
                     errors.push(Error::NotAsynchronous(job.name.clone()));
                 }
                 Some(_) => {}
             },
-            Request::Progress { task_id, .. } => match self.find_task(task_id) {
+            Intent::Progress { task_id, .. } => match self.find_task(task_id) {
                 None => errors.push(Error::UnknownTask(task_id.clone())),
                 Some((job, _)) if !job.data_processing => {
                     errors.push(Error::NotDataProcessing(job.name.clone()));
                 }
                 Some(_) => {}
             },
-            Request::MarkSuccess { .. }
-            | Request::Kill { .. }
-            | Request::KillAll
-            | Request::Secrets(_)
-            | Request::ChangedSecrets(_)
-            | Request::StoreSettings { .. }
-            | Request::Release { .. }
-            | Request::Queue(_) => {}
+            Intent::MarkSuccess { .. }
+            | Intent::Kill { .. }
+            | Intent::KillAll
+            | Intent::SetDisabled { .. }
+            | Intent::Release { .. }
+            | Intent::Queue(_) => {}
         }
         errors
     }
@@ -133,10 +132,10 @@ impl Reference {
     }
 
     /// Executes a request that has no [`Self::objections`].
-    pub fn on_request(&mut self, request: &Request, plans: &Plans) -> Done {
+    pub fn on_intent(&mut self, intent: &Intent, plans: &Plans) -> Done {
         let mut done = Done::Recorded;
-        match request {
-            Request::Post(posts) => {
+        match intent {
+            Intent::Post(posts) => {
                 let exists = |post: &&Post| self.jobs.contains_key(&post.job.name);
                 let replaced = posts.iter().filter(exists).count();
                 let created = posts.len() - replaced;
@@ -145,41 +144,45 @@ impl Reference {
                     self.post(post, plans.get(&post.job.name).copied());
                 }
             }
-            Request::Delete { name, .. } => {
+            Intent::Delete { name, .. } => {
                 self.delete(name);
                 done = Done::Deleted;
             }
-            Request::Run { name, arguments } => self.change(name, |model, shared| {
+            Intent::Run { name, arguments } => self.change(name, |model, shared| {
                 let opened = model.open_now(Cause::Manual, shared);
                 opened.arguments.clone_from(arguments);
                 let run = opened.id;
                 let due = opened.due;
                 done = Done::Queued { run, due };
             }),
-            Request::MarkSuccess { name } => self.change(name, |model, shared| {
+            Intent::MarkSuccess { name } => self.change(name, |model, shared| {
                 model.open_now(Cause::Manual, shared);
                 model.close(model.runs.len() - 1, Outcome::Succeeded, shared);
             }),
-            Request::Kill { name } => done = self.kill(std::slice::from_ref(name)),
-            Request::KillAll => {
+            Intent::Kill { name } => done = self.kill(std::slice::from_ref(name)),
+            Intent::KillAll => {
                 let busy = self.jobs.values().filter(|model| !model.runs.is_empty());
                 done = self.kill(&Vec::from_iter(busy.map(|model| model.job.name.clone())));
             }
-            Request::Complete { task_id, status } => {
+            Intent::Complete { task_id, status } => {
                 self.change_run(task_id, |model, index, shared| {
                     model.on_report(index, *status, shared);
                 });
             }
-            Request::Progress { task_id, elements } => {
+            Intent::Progress { task_id, elements } => {
                 self.change_run(task_id, |model, index, _| {
                     model.on_progress(index, *elements);
                 });
             }
-            Request::Secrets(versions) => self.secrets = versions.clone(),
-            Request::ChangedSecrets(changes) => self.secrets = self.secrets.updated(changes),
-            Request::StoreSettings { .. } => {}
-            Request::Queue(_) => unreachable!("the reference has no queue"),
-            Request::Release { .. } => unreachable!("the reference is never restored"),
+            Intent::SetDisabled { name, disabled } => self.change(name, |model, shared| {
+                if model.job.disabled != *disabled {
+                    let mut job = Job::clone(&model.job);
+                    job.disabled = *disabled;
+                    model.define(job, shared);
+                }
+            }),
+            Intent::Queue(_) => unreachable!("the reference has no queue"),
+            Intent::Release { .. } => unreachable!("the reference is never restored"),
         }
         self.inform_children();
         done

@@ -7,7 +7,7 @@ use tepui_core::model::{CommandInfo, FrameworkInfo};
 use tepui_core::resources::Scalar;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Failure;
-use tepui_jobs::{Answer, Config, Done, Jobs, Request};
+use tepui_jobs::{Answer, Config, Done, Intent, Jobs};
 use tepui_queue::{self as queue, Indices, Submission, SubmissionId, Template};
 use tepui_sim::replicated::{Context, Users};
 
@@ -89,7 +89,7 @@ impl Users for GreedyQueue {
             (None, _) => return,
         };
         self.is_asking = true;
-        cx.request(Request::Queue(request));
+        cx.request(Intent::Queue(request).into());
     }
 
     fn on_answer(&mut self, _: &mut Context<'_, Jobs>, _: u64, result: Result<Answer, Failure>) {

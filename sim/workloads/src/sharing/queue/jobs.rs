@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 use tepui_core::model::TaskInfo;
 use tepui_core::resources::Scalar;
 use tepui_core::rng::Rng;
-use tepui_jobs::{Ending, Job, JobName, OnLost, OnPreempted, Outcome, Record, Request, Trigger};
+use tepui_jobs::{
+    Ending, Intent, Job, JobName, OnLost, OnPreempted, Outcome, Record, Request, Trigger,
+};
 
 #[derive(Debug, Default)]
 pub(super) struct OneOffJobs {
@@ -67,7 +69,7 @@ impl OneOffJobs {
         cx.note(|| format!("run {text}: {size:?}, {command}"));
         self.posted.insert(text, (size, job.revocable));
         let arguments = String::new();
-        vec![Request::post(job), Request::Run { name, arguments }]
+        vec![Request::post(job), Intent::Run { name, arguments }.into()]
     }
 
     pub(super) fn on_start(&self, cx: &mut Context<'_>, task: &TaskInfo) -> Verdict {

@@ -27,7 +27,7 @@ use tepui_core::model::{FrameworkInfo, OfferOperation};
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Failure;
 use tepui_core::time::Wall;
-use tepui_jobs::{Answer, Config, Done, Error, Jobs, Output, Request};
+use tepui_jobs::{Answer, Config, Done, Error, Intent, Jobs, Output};
 use tepui_queue::{self as queue, Order, Queue, SubmissionId, TaskKey};
 use tepui_sim::replicated::{Process, Users};
 
@@ -180,7 +180,7 @@ impl Submitters {
                 one.time_limit()
             )
         });
-        let request = Request::Queue(queue::Request::Submit(Arc::clone(&work.submission)));
+        let request = Intent::Queue(queue::Request::Submit(Arc::clone(&work.submission))).into();
         self.submitted.entry(name.clone()).or_insert(Submitted {
             work,
             id: None,
@@ -201,7 +201,7 @@ impl Submitters {
         if let Some(id) = submitted.id {
             cx.note(|| format!("cancel {name}"));
             submitted.has_cancel = true;
-            let request = Request::Queue(queue::Request::Cancel(id));
+            let request = Intent::Queue(queue::Request::Cancel(id)).into();
             self.requests.push(cx, Purpose::Cancel(name), request);
         }
     }
@@ -212,7 +212,7 @@ impl Submitters {
             cx.note(|| format!("retry {name}"));
             submitted.open_retries += 1;
             submitted.reopen();
-            let request = Request::Queue(queue::Request::Retry(id));
+            let request = Intent::Queue(queue::Request::Retry(id)).into();
             self.requests.push(cx, Purpose::Retry(name), request);
         }
     }

@@ -6,7 +6,7 @@ use crate::jobs::lockstep::definitions;
 use crate::jobs::reference::{Plan, Plans, Reference};
 use std::collections::BTreeSet;
 use tepui_core::time::Wall;
-use tepui_jobs::{Counters, Job, JobName, Post, Request, Trigger};
+use tepui_jobs::{Counters, Intent, Job, JobName, Post, Trigger};
 
 impl Inputs<'_> {
     pub(super) fn create(&mut self, reference: &Reference, name: &JobName) -> Input {
@@ -111,6 +111,6 @@ impl Inputs<'_> {
             }
             posts.push(post);
         }
-        Input::Request(Request::Post(posts), plans)
+        Input::Intent(Intent::Post(posts), plans)
     }
 }

@@ -21,7 +21,8 @@ use tepui_core::scheduler::replicated::{Entries, Failure, Replicated, Step};
 use tepui_core::time::{Now, Time};
 use tepui_core::wire::{self, DecodeError};
 use tepui_jobs::{
-    Answer, Config, Done, Job, JobName, Jobs, Outcome, Output, Request as JobRequest, Trigger,
+    Answer, Config, Done, Intent as JobIntent, Job, JobName, Jobs, Outcome, Output,
+    Request as JobRequest, Trigger,
 };
 use tepui_queue::{self as queue, MemberState, Submission};
 use tepui_sim::replicated::{Process, Users};
@@ -197,9 +198,9 @@ impl MountingJobs {
         let is_queued = self.rng.chance(1, 3);
         let request = if is_queued {
             let submission = Submission::new(&name, "ann", job.template());
-            JobRequest::Queue(queue::Request::Submit(Arc::new(submission)))
+            JobIntent::Queue(queue::Request::Submit(Arc::new(submission))).into()
         } else {
-            JobRequest::Post(vec![job.clone().into()])
+            JobIntent::Post(vec![job.clone().into()]).into()
         };
         self.sent.insert(cx.request(request), name.clone());
         let work = Work {
@@ -216,10 +217,10 @@ impl MountingJobs {
 
     fn stop(cx: &mut Context<'_>, work: &Work) {
         if let Some(id) = work.submission {
-            cx.request(JobRequest::Queue(queue::Request::Cancel(id)));
+            cx.request(JobIntent::Queue(queue::Request::Cancel(id)).into());
         } else if !work.is_queued {
             let name = work.job.name.clone();
-            cx.request(JobRequest::Kill { name });
+            cx.request(JobIntent::Kill { name }.into());
         }
     }
 
@@ -394,10 +395,11 @@ impl Users for MountingJobs {
         let work = self.open.get_mut(&name).expect("it is open");
         match answer {
             Ok(Done::Posted { .. }) => {
-                let request = JobRequest::Run {
+                let request = JobIntent::Run {
                     name: work.job.name.clone(),
                     arguments: String::new(),
-                };
+                }
+                .into();
                 self.sent.insert(cx.request(request), name);
             }
             Ok(Done::Queue(queue::Done::Submitted { id, .. })) => {
