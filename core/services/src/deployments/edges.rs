@@ -88,6 +88,12 @@ impl Running {
         is_stage(self.actions())
     }
 
+    /// Whether an address that moves between two of its apps does so only when it ends. A rollback
+    /// must not wait, because the app that has the address may be broken.
+    pub(super) fn hands_routes_over(&self) -> bool {
+        self.follows_edges && !self.rollout_state.is_rollback
+    }
+
     /// Makes the apps of the current step pending that have dependencies in it, and are not
     /// reached yet. With `holds_all`, that includes unreached apps without any.
     pub(super) fn hold_back(
@@ -239,6 +245,14 @@ impl Deployments {
     pub fn unfinished_beside(&self, app: &PathId) -> impl Iterator<Item = &Arc<Definition>> {
         let running = self.locking(app).filter(|running| running.follows_edges);
         running.into_iter().flat_map(Running::unfinished)
+    }
+
+    /// All apps of the deployment that locks `app`, if they may have to wait for each other.
+    pub fn waiting_beside(&self, app: &PathId) -> &[AppDifference] {
+        match self.locking(app) {
+            Some(running) if running.hands_routes_over() => &running.plan.apps,
+            _ => &[],
+        }
     }
 
     /// For each app of [`Self::unfinished_beside`], the number of unfinished stages before its own.

@@ -4,7 +4,7 @@ use super::failure::failed_deployment;
 use super::{Apps, Deployments, Order, Turn};
 use crate::api::{ActionKind, Deployment, DeploymentId, Error, Event, Outcome};
 use crate::catalog::Proposal;
-use crate::definition::{Awaited, PathId};
+use crate::definition::{Awaited, Definition, PathId};
 use alloc::sync::Arc;
 
 impl Deployments {
@@ -165,6 +165,14 @@ fn release_routes(plan: &Deployment, turn: &mut Turn<'_>) {
             && before.app.routing.published != after.app.routing.published
         {
             turn.emit(Event::RoutesChanged(Some(app.id.clone())));
+        }
+    }
+    // A new app may have waited for an address that another one has given up.
+    let publishes = |one: &Arc<Definition>| !one.app.routing.published.is_empty();
+    let apps = plan.apps.iter();
+    if apps.clone().any(|app| app.before.iter().any(publishes)) {
+        for new in apps.filter(|app| app.before.is_none() && app.after.iter().any(publishes)) {
+            turn.emit(Event::RoutesChanged(Some(new.id.clone())));
         }
     }
 }

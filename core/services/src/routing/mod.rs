@@ -19,10 +19,12 @@
 //! | [`ingress`] | load balancer hosts, domains and certificates |
 //! | [`changes`] | what each input does to these two |
 //! | [`checks`], [`naming`] | which changes of apps are rejected |
+//! | [`handover`] | addresses that a deployment moves between its apps |
 //! | [`views`] | routes, alerts and hints |
 
 mod changes;
 mod checks;
+mod handover;
 mod ingress;
 mod interface;
 mod invariants;

@@ -95,6 +95,11 @@ impl Routing {
 
     pub fn balancer_routes(&self, id: &PathId, apps: Apps<'_>) -> Vec<Route> {
         let mut routes = self.routes(id, apps);
+        let awaited = apps.not_yet_served_by(id);
+        routes.retain(|route| !awaited.contains(&&route.publication));
+        for publication in apps.still_served_by(id) {
+            routes.push(self.ingress.earlier_route(publication));
+        }
         if let Some(change) = apps.deployments.change_of(id)
             && let Some(previous) = &change.before
         {

@@ -252,18 +252,22 @@ impl Ingress {
     pub fn released_routes(&self, previous: &App) -> Vec<Route> {
         let mut routes = Vec::new();
         for publication in &previous.routing.published {
-            if !self.domains.is_available(&previous.id, publication) {
-                continue;
+            if self.domains.is_available(&previous.id, publication) {
+                routes.push(self.earlier_route(publication));
             }
-            let mut tls = self.domains.tls(&publication.name());
-            if tls == Tls::Off
-                && let Some(site) = publication.site()
-            {
-                tls = site.tls.clone();
-            }
-            routes.push(self.route(publication, tls));
         }
         routes
+    }
+
+    /// The route of a publication that only an app's previous version has.
+    pub fn earlier_route(&self, publication: &Publication) -> Route {
+        let mut tls = self.domains.tls(&publication.name());
+        if tls == Tls::Off
+            && let Some(site) = publication.site()
+        {
+            tls = site.tls.clone();
+        }
+        self.route(publication, tls)
     }
 
     fn route(&self, publication: &Publication, tls: Tls) -> Route {
