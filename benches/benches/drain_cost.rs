@@ -14,7 +14,9 @@ use tepui_core::rng::Rng;
 use tepui_core::scheduler::Event;
 use tepui_core::scheduler::replicated::{Entries, Replicated, Step};
 use tepui_core::time::Now;
-use tepui_services::{App, AppChange, Change, Config, Mode, Output, PathId, Request, Services};
+use tepui_services::{
+    App, AppChange, Change, Config, Intent, Mode, Output, PathId, Request, Services,
+};
 
 /// How many instances run on each agent.
 const PER_AGENT: u32 = 10;
@@ -68,14 +70,13 @@ impl Driver {
             instances,
             ..App::new(id.clone())
         };
-        let request = Request::Change {
-            change: Change::Apps {
+        let request = Request::apply(Intent::of(
+            Change::Apps {
                 apps: vec![(id, AppChange::Replace(Arc::new(app)))],
                 mode: Mode::Put,
             },
-            force: false,
-            dry_run: false,
-        };
+            false,
+        ));
         driver.step(|services, now, step| {
             services.on_request(now, request, step).expect("valid");
         });

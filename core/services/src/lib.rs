@@ -3,8 +3,8 @@
 //! # Map
 //!
 //! - `definition`: apps, groups and versions, and their validation.
-//! - `api`: [`Request`]s, [`Answer`]s, [`Output`]s, and read-only views. A user's [`Intent`] becomes
-//!   a [`Plan`], which [`Request::Apply`] carries out in one step.
+//! - `api`: [`Request`]s, [`Answer`]s, [`Output`]s, and read-only views. A user's [`Intent`]
+//!   becomes a [`Plan`], which [`Request::Apply`] carries out in one step.
 //! - `catalog`: the desired state and its history. Changes are applied atomically.
 //! - `service`: the tasks of one app. After every change it *converges*: it compares the tasks with
 //!   the app's definition, and decides what to launch and kill. It stores no progress, so a new

@@ -4,6 +4,7 @@
 mod jobs;
 mod network;
 pub mod operator;
+mod plans;
 mod services;
 pub mod site;
 mod successor;

@@ -13,7 +13,9 @@ use tepui_core::resources::Role;
 use tepui_core::scheduler::replicated::{Replicated, Step};
 use tepui_core::words::counted;
 use tepui_formats::marathon;
-use tepui_services::{App, AppChange, Change, Config, Mode, PathId, Request, Services, Tls};
+use tepui_services::{
+    App, AppChange, Change, Config, Intent, Mode, PathId, Request, Services, Tls,
+};
 use tepui_sim::replicated::ReplicatedLogic;
 use tepui_sim::scenario::{
     AppStep, Apps, BadSetting, Behaviour, Scenario, VolumeStep, apply, nearest,
@@ -100,11 +102,7 @@ impl Reader {
     }
 
     fn validate(&mut self, change: &Change) -> Result<(), tepui_services::Error> {
-        let request = Request::Change {
-            change: change.clone(),
-            force: true,
-            dry_run: false,
-        };
+        let request = Request::apply(Intent::of(change.clone(), true));
         let answer = (self.validator).on_request(START, request, &mut Step::default());
         self.note_volumes();
         self.note_domains();

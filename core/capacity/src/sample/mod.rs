@@ -22,7 +22,7 @@ use tepui_core::scheduler::Event;
 use tepui_core::scheduler::replicated::{Entries, Replicated, Step};
 use tepui_core::time::{Now, Time, Wall};
 use tepui_export::{Agent, AgentState, Apps, Daemon, Export, Framework, Scheduler, Task};
-use tepui_services::{App, Change, Config, Output, PathId, Request, Services};
+use tepui_services::{App, Change, Command, Config, Intent, Output, PathId, Request, Services};
 use tepui_workload::SecretVersions;
 
 pub use definitions::{
@@ -334,11 +334,7 @@ impl Cluster {
     /// `None` if the change is rejected.
     pub fn carry_out(&mut self, change: &Change) -> Option<bool> {
         let before = self.services.deployments().len();
-        let request = Request::Change {
-            change: change.clone(),
-            force: false,
-            dry_run: false,
-        };
+        let request = Request::apply(Intent::of(change.clone(), false));
         self.step(|services, now, step| services.on_request(now, request, step))
             .ok()?;
         self.settle();
@@ -386,7 +382,7 @@ impl Cluster {
     /// Cancels all deployments, without a rollback.
     pub fn cancel_deployments(&mut self) {
         for view in self.services.deployments() {
-            let request = Request::Cancel(view.deployment.id.clone());
+            let request = Request::command(Command::Cancel(view.deployment.id.clone()));
             let answer = self.step(|services, now, step| services.on_request(now, request, step));
             answer.expect("it is open");
         }

@@ -159,11 +159,8 @@ fn an_abandoned_canary_does_not_make_an_old_instance_surplus() {
     let mut capacity = Capacity::of(&export).expect("whole");
     let prediction = capacity.predict(&framework_id(), &change, true);
     assert_ne!(prediction.expect("accepted").verdict, Verdict::Fits);
-    cluster.request(tepui_services::Request::Change {
-        change,
-        force: true,
-        dry_run: false,
-    });
+    let intent = tepui_services::Intent::of(change, true);
+    cluster.request(tepui_services::Request::apply(intent));
     cluster.wait(Duration::from_secs(60));
     let view = cluster.services.app(&path("/web")).expect("exists");
     assert!(view.tasks.values().all(|task| task.is_outdated));

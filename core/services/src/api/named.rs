@@ -61,8 +61,8 @@ pub struct DataChanges {
     pub start_empty: Vec<EmptyVolume>,
     /// The volumes that seem to take the place of others.
     pub renames: Vec<LikelyRename>,
-    /// The owners in `start_empty` that [`super::Request::StartingEmpty`] must still name. Unless
-    /// this is empty, only a dry run of the change is accepted.
+    /// The owners in `start_empty` that [`super::Intent::start_empty`] must still name. Unless
+    /// this is empty, the change can be planned, but not applied.
     pub unconfirmed: BTreeSet<PathId>,
 }
 

@@ -113,6 +113,12 @@ impl Request {
         }
     }
 
+    /// An administrator's request to apply a command.
+    #[must_use]
+    pub fn command(command: Command) -> Request {
+        Request::apply(command.into())
+    }
+
     /// An administrator's request to plan `intent`.
     #[must_use]
     pub fn plan(intent: Intent) -> Request {

@@ -19,9 +19,9 @@ impl Services {
     }
 
     /// Lists everything that the changes of `intent` would affect if it were the next request. That
-    /// is each changed app, with the specs of its new tasks unless it is only scaled or removed, the
-    /// apps of deployments that it would cancel, the data that it puts at risk, and the choice of
-    /// roles.
+    /// is each changed app, with the specs of its new tasks unless it is only scaled or removed,
+    /// the apps of deployments that it would cancel, the data that it puts at risk, and the choice
+    /// of roles.
     ///
     /// The driver checks that the caller may launch those tasks. The scheduler checks the rest.
     ///

@@ -38,7 +38,7 @@ fn deployment(bench: &Bench) -> DeploymentId {
 }
 
 fn control(bench: &mut Bench, control: Control) {
-    let request = Request::Control(deployment(bench), control);
+    let request = Request::command(Command::Control(deployment(bench), control));
     bench.request(request).expect("accepted");
     bench.settle();
 }
@@ -138,7 +138,7 @@ fn a_forced_restart_or_kill_approves_nothing() {
 fn a_cancelled_upgrade_stays_unapproved_until_a_restart() {
     for is_paused in [true, false] {
         let mut bench = held(is_paused);
-        let cancel = Request::Cancel(deployment(&bench));
+        let cancel = Request::command(Command::Cancel(deployment(&bench)));
         bench.request(cancel).expect("accepted");
         bench.fail_over();
         bench.settle();

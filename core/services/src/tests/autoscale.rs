@@ -18,7 +18,7 @@ pub(super) fn scaling(min: u32) -> App {
 
 /// Acts as a load balancer that reports `rate` requests per second for `/web`, every two seconds
 /// for `seconds` seconds. Returns the app's number of instances afterwards.
-fn load(bench: &mut Bench, rate: Option<u64>, seconds: u32) -> u32 {
+pub(super) fn load(bench: &mut Bench, rate: Option<u64>, seconds: u32) -> u32 {
     for _ in 0..seconds / 2 {
         bench.wait(2 * SECOND);
         let name = String::from("edge");

@@ -274,15 +274,8 @@ impl Bench {
     }
 
     pub fn try_change(&mut self, change: Change, force: bool) -> Result<Changed, Error> {
-        let request = Request::Change {
-            change,
-            force,
-            dry_run: false,
-        };
-        match self.request(request)? {
-            Reply::Changed(changed) => Ok(*changed),
-            other => panic!("{other:?}"),
-        }
+        let request = Request::apply(Intent::of(change, force));
+        Ok(self.request(request)?.into_changed().expect("a change"))
     }
 
     pub fn change(&mut self, change: Change) -> Arc<Deployment> {

@@ -119,12 +119,9 @@ fn several_apps_are_changed_together_or_not_at_all() {
 #[test]
 fn a_dry_run_plans_and_stores_nothing() {
     let mut bench = Bench::new();
-    let answer = bench.request(Request::Change {
-        change: put(&app("/a", 1)),
-        force: false,
-        dry_run: true,
-    });
-    assert!(matches!(answer, Ok(Reply::Changed(c)) if c.deployment.steps.len() == 2));
+    let answer = bench.request(Request::plan(Intent::of(put(&app("/a", 1)), false)));
+    let changed = answer.unwrap().into_changed().unwrap();
+    assert_eq!(changed.deployment.steps.len(), 2);
     assert!(bench.entries.is_empty());
 }
 
@@ -175,11 +172,6 @@ fn tasks_that_are_killed_to_scale_are_not_replaced_while_a_dependency_scales() {
 #[test]
 fn the_limit_of_the_stored_state_holds_for_callers_with_few_rights_too() {
     use tepui_core::scheduler::replicated::Replicated;
-    let request = Request::Guarded {
-        change: put(&app("/web", 1)),
-        force: false,
-        dry_run: false,
-        rights: Arc::default(),
-    };
+    let request = Request::apply_as(Intent::of(put(&app("/web", 1)), false), Default::default());
     assert!(Services::grows_state(&request));
 }

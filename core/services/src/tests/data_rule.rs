@@ -296,12 +296,7 @@ fn is_reclaimed(reclaim: Reclaim, apps: &str) -> bool {
         apps: vec![apps.into()],
         ..Rights::default()
     };
-    let request = Request::Guarded {
-        change: put(&greedy),
-        force: false,
-        dry_run: false,
-        rights: Arc::new(rights),
-    };
+    let request = Request::apply_as(Intent::of(put(&greedy), false), rights);
     host.bench.request(request).expect("valid");
     host.run(2);
     // Scale the app as an administrator. That must not give the app the administrator's permission

@@ -207,7 +207,9 @@ fn a_task_that_stays_after_a_cancelled_upgrade_still_becomes_ready() {
     bench.start();
     bench.answer_probes(503);
     let upgrade = bench.try_change(put(&with_cmd(&one, "two")), true);
-    let cancel = Request::Cancel(upgrade.expect("forced").deployment.id.clone());
+    let cancel = Request::command(Command::Cancel(
+        upgrade.expect("forced").deployment.id.clone(),
+    ));
     assert!(bench.request(cancel).is_ok());
     bench.wait(30 * SECOND);
     bench.answer_probes(200);

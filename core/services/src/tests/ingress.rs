@@ -452,7 +452,9 @@ fn a_released_domain_stays_with_its_group_for_a_week_in_a_new_cluster() {
     let publish_as = |bench: &mut Bench, groups: &[&str], address: &str| {
         let rights = Rights {
             may: vec![Verb::View, Verb::Deploy],
-            apps: groups.iter().map(|group| String::from(*group)).collect(),
+            apps: (groups.iter().chain(&["/other/%"]))
+                .map(|group| String::from(*group))
+                .collect(),
             ..Rights::default()
         };
         let app = Arc::new(site("/other/web", address));
@@ -461,10 +463,8 @@ fn a_released_domain_stays_with_its_group_for_a_week_in_a_new_cluster() {
             apps,
             mode: Mode::Put,
         };
-        let request = Request::Guarded {
-            change,
-            force: true,
-            dry_run: true,
+        let request = Request::Plan {
+            intent: Intent::of(change, true),
             rights: Arc::new(rights),
         };
         bench.request(request).is_ok()

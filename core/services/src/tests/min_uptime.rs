@@ -78,7 +78,11 @@ fn a_cancelled_upgrade_keeps_the_tasks_that_are_known_to_work() {
     let old = bench.task_ids("/web");
     let upgrade = bench.change(put(&with_cmd(&app("/web", 2), "two")));
     bench.start();
-    assert!(bench.request(Request::Cancel(upgrade.id.clone())).is_ok());
+    assert!(
+        bench
+            .request(Request::command(Command::Cancel(upgrade.id.clone())))
+            .is_ok()
+    );
     bench.settle();
     assert_eq!(bench.task_ids("/web"), old);
 }

@@ -16,6 +16,7 @@ mod groups;
 mod health;
 mod hosts;
 mod ingress;
+mod intents;
 mod migration;
 mod min_uptime;
 mod named;

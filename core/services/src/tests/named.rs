@@ -9,7 +9,6 @@ mod writers;
 use super::hosts::{DAY, Host, config};
 use super::*;
 use alloc::collections::{BTreeMap, BTreeSet};
-use tepui_core::access::Rights;
 use tepui_core::ids::TaskId;
 use tepui_core::message::directives::Directives;
 use tepui_core::model::{MountReport, NamedVolume, VolumeDirectory, VolumeUsers};
@@ -174,17 +173,15 @@ impl Cluster {
         owners: &[PathId],
         dry_run: bool,
     ) -> Result<Changed, Error> {
-        let request = Request::StartingEmpty {
-            change,
-            force: true,
-            dry_run,
-            rights: Arc::new(Rights::all()),
-            volumes: owners.iter().cloned().collect(),
+        let mut intent = Intent::of(change, true);
+        intent.start_empty = owners.iter().cloned().collect();
+        let request = if dry_run {
+            Request::plan(intent)
+        } else {
+            Request::apply(intent)
         };
-        match self.host.bench.request(request)? {
-            Reply::Changed(changed) => Ok(*changed),
-            other => panic!("{other:?}"),
-        }
+        let reply = self.host.bench.request(request)?;
+        Ok(reply.into_changed().expect("a change"))
     }
 
     /// Checks that even a forced change is refused, with these words.

@@ -38,7 +38,7 @@ fn counts(bench: &Bench) -> [usize; 2] {
 }
 
 fn control(bench: &mut Bench, id: &DeploymentId, control: Control) -> Answer {
-    bench.request(Request::Control(id.clone(), control))
+    bench.request(Request::command(Command::Control(id.clone(), control)))
 }
 
 fn current(bench: &Bench) -> String {

@@ -101,7 +101,9 @@ fn a_changed_secret_does_not_deploy_a_version_whose_canaries_were_cancelled() {
     bench.deploy(&web);
     let upgrade = bench.change(put(&with_cmd(&web, "two")));
     bench.settle();
-    bench.request(Request::Cancel(upgrade.id.clone())).unwrap();
+    bench
+        .request(Request::command(Command::Cancel(upgrade.id.clone())))
+        .unwrap();
     store(&mut bench, Some(2));
     bench.settle();
     assert_eq!(bench.services.deployments(), []);

@@ -126,7 +126,11 @@ fn a_cancelled_upgrade_replaces_no_more_tasks() {
     bench.deploy(&app("/web", 2));
     let old = bench.task_ids("/web");
     let upgrade = bench.change(put(&with_cmd(&app("/web", 2), "two")));
-    assert!(bench.request(Request::Cancel(upgrade.id.clone())).is_ok());
+    assert!(
+        bench
+            .request(Request::command(Command::Cancel(upgrade.id.clone())))
+            .is_ok()
+    );
     bench.settle();
     assert_eq!(bench.task_ids("/web"), old);
     assert!(bench.why("/web").contains("outdated"));
@@ -315,7 +319,9 @@ fn a_pause_holds_an_upgrade_that_a_forced_scaling_has_taken_over() {
     };
     let scaling = bench.try_change(put(&scaled), true).expect("forced");
     let id = scaling.deployment.id.clone();
-    bench.request(Request::Control(id, Control::Pause)).unwrap();
+    bench
+        .request(Request::command(Command::Control(id, Control::Pause)))
+        .unwrap();
     let tasks = bench.view("/web").tasks;
     for task in tasks.values().filter(|task| task.id != new) {
         bench.report(&task.id, TaskState::Killed);

@@ -9,7 +9,7 @@ use tepui_core::ids::AgentId;
 use tepui_core::scheduler::replicated::{Replicated, Step};
 use tepui_core::time::Now;
 use tepui_export::{Export, Framework};
-use tepui_services::{AppView, Error, Outcome, PathId, Reply, Request, Services};
+use tepui_services::{AppView, Error, Intent, Outcome, PathId, Request, Services};
 
 /// The actual outcome of a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -133,14 +133,10 @@ impl State {
             tepui_services::Change::Restart(id) => vec![id.clone()],
             _ => Vec::new(),
         };
-        let request = Request::Change {
-            change: request,
-            force: change.force,
-            dry_run: false,
-        };
+        let request = Request::apply(Intent::of(request, change.force));
         let mut services = self.services.clone();
         match services.on_request(self.now, request, &mut Step::default()) {
-            Ok(Reply::Changed(changed)) => {
+            Ok(ref reply) if let Some(changed) = reply.changed() => {
                 named.extend(changed.deployment.apps.iter().map(|app| app.id.clone()));
                 Ok(named)
             }

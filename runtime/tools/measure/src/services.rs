@@ -15,7 +15,9 @@ use tepui_core::scheduler::Event;
 use tepui_core::scheduler::replicated::{Entries, Replicated, Step};
 use tepui_core::time::{Now, Time, Wall};
 use tepui_mesos::convert::status::plain;
-use tepui_services::{App, AppChange, Change, Config, Mode, Output, PathId, Request, Services};
+use tepui_services::{
+    App, AppChange, Change, Config, Intent, Mode, Output, PathId, Request, Services,
+};
 
 const REPEATS: usize = 5;
 const UPGRADES: usize = 100;
@@ -93,11 +95,7 @@ impl Bench {
             apps: vec![(id, AppChange::Replace(Arc::new(app)))],
             mode: Mode::Put,
         };
-        let request = Request::Change {
-            change,
-            force: false,
-            dry_run: false,
-        };
+        let request = Request::apply(Intent::of(change, false));
         self.step(|services, now, step| {
             let answer = services.on_request(now, request, step);
             assert!(answer.is_ok(), "{answer:?}");

@@ -6,9 +6,9 @@ use std::time::Duration;
 use tepui_core::rng::Rng;
 use tepui_network::{Settings, Tunnel};
 use tepui_services::{
-    Acme, App, AppChange, Change, Listener, Mode, PathId, Publication, ReadinessCheck, Request,
-    Routing, RoutingRequest, Selection, Services, Site, TargetPort, Tls, UnreachableStrategy,
-    UpgradeStrategy,
+    Acme, App, AppChange, Change, Intent, Listener, Mode, PathId, Publication, ReadinessCheck,
+    Request, Routing, RoutingRequest, Selection, Services, Site, TargetPort, Tls,
+    UnreachableStrategy, UpgradeStrategy,
 };
 use tepui_workload::{Network, Port};
 
@@ -125,11 +125,7 @@ fn rebuilt(mut app: App, has_network: bool, rng: &mut Rng) -> App {
 }
 
 fn forced(change: Change) -> Request {
-    Request::Change {
-        change,
-        force: true,
-        dry_run: false,
-    }
+    Request::apply(Intent::of(change, true))
 }
 
 fn put(app: App) -> Request {
@@ -209,7 +205,7 @@ pub(super) fn draw(leader: &Services, rng: &mut Rng) -> Option<Request> {
 
 /// Describes a request for the timeline.
 pub(super) fn describe(request: &Request) -> String {
-    let Request::Change { change, .. } = request else {
+    let Some(change) = crate::plans::change_of(request) else {
         return format!("{request:?}");
     };
     if let Change::Apps { apps, .. } = change

@@ -84,6 +84,7 @@ impl NetworkUsers {
         }
         if let Some(request) = request {
             cx.note(|| requests::describe(&request));
+            crate::plans::enforce(cx, &self.config(), &request);
             cx.request_in(term, request);
         }
     }

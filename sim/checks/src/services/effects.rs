@@ -2,11 +2,12 @@
 //! effect once the request is answered.
 
 use super::{Context, Verdict};
+use crate::plans::{change_of, command_of};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tepui_services::{
-    ActionKind, Answer, App, AppChange, AppView, Change, Changed, Control, DeploymentView, Error,
-    KillCause, Mode, PathId, Reply, Request, Selection, Services, Task, Version,
+    ActionKind, Answer, App, AppChange, AppView, Change, Changed, Command, Control, DeploymentView,
+    Error, Force, KillCause, Mode, PathId, Request, Selection, Services, Task, Version,
 };
 
 const PROMISE: &str = "services.requests-achieve-their-purpose";
@@ -154,14 +155,15 @@ impl Effects {
             all.find(|one| one.deployment.id == id)
         };
         match (request, answer) {
-            (Request::Change { force, dry_run, .. }, Err(Error::Locked(_))) => {
+            (Request::Apply { intent, .. }, Err(Error::Locked(_))) => {
                 let may_conflict = is_guarded || !before.deployments.is_empty();
-                require(may_conflict && !force && !dry_run, || {
+                require(may_conflict && intent.force == Force::Never, || {
                     "a change is refused because of a deployment".into()
                 })
             }
-            (Request::Change { dry_run: true, .. }, _) => Ok(()),
-            (Request::Change { change, .. }, Ok(Reply::Changed(changed))) => {
+            (_, Ok(reply))
+                if let Some((change, changed)) = change_of(request).zip(reply.changed()) =>
+            {
                 if is_guarded && matches!(change, Change::Rollback(_)) {
                     // The result is not predicted here, because a rollback skips the versions that
                     // were never approved.
@@ -170,10 +172,15 @@ impl Effects {
                 self.on_changed(leader, before, change, changed)
             }
             (Request::Kill { tasks, .. }, Ok(_)) => before.are_killed(tasks, leader),
-            (Request::Cancel(id), Ok(_)) => require(deployment(id.clone()).is_none(), || {
-                format!("deployment {id} is not cancelled")
-            }),
-            (Request::Control(id, control @ (Control::Pause | Control::Resume)), Ok(_)) => {
+            (_, Ok(_)) if let Some(Command::Cancel(id)) = command_of(request) => {
+                require(deployment(id.clone()).is_none(), || {
+                    format!("deployment {id} is not cancelled")
+                })
+            }
+            (_, Ok(_))
+                if let Some(Command::Control(id, control)) = command_of(request)
+                    && matches!(control, Control::Pause | Control::Resume) =>
+            {
                 let is_paused = *control == Control::Pause;
                 let obeys = deployment(id.clone()).is_none_or(|one| one.is_paused == is_paused);
                 require(obeys, || format!("deployment {id} ignores {control:?}"))

@@ -9,8 +9,7 @@ use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::{Entries, Replicated, Step};
 use tepui_core::time::Now;
 use tepui_services::{
-    Action, ActionKind, App, Change, Changed, Config, Error, GroupUpdate, Mode, PathId, Reply,
-    Services,
+    Action, ActionKind, App, Change, Changed, Config, Error, GroupUpdate, Mode, PathId, Services,
 };
 
 /// A scheduler together with its stored entries.
@@ -72,10 +71,8 @@ impl Experiment<'_> {
 
     fn change(&mut self, change: Change) -> Result<Changed, Error> {
         let now = self.now;
-        match self.step(|services, step| services.on_request(now, forced(change), step))? {
-            Reply::Changed(changed) => Ok(*changed),
-            other => unreachable!("a change is answered with {other:?}"),
-        }
+        let reply = self.step(|services, step| services.on_request(now, forced(change), step))?;
+        Ok(reply.into_changed().expect("the intent has a change"))
     }
 
     fn count(&self) -> usize {

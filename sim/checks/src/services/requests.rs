@@ -5,8 +5,8 @@ use super::apps::{self, Behaviour, IDS, instances_max, path, pick};
 use std::sync::Arc;
 use tepui_core::rng::Rng;
 use tepui_services::{
-    Action, ActionKind, App, AppChange, AppView, Change, GroupUpdate, Mode, PathId, Ratio, Request,
-    Selection, Services,
+    Action, ActionKind, App, AppChange, AppView, Change, Command, GroupUpdate, Intent, Mode,
+    PathId, Ratio, Request, Selection, Services,
 };
 
 #[derive(Debug)]
@@ -22,11 +22,7 @@ pub(super) struct Requests {
 }
 
 pub(super) fn forced(change: Change) -> Request {
-    Request::Change {
-        change,
-        force: true,
-        dry_run: false,
-    }
+    Request::apply(Intent::of(change, true))
 }
 
 fn put(apps: Vec<App>) -> Change {
@@ -136,7 +132,11 @@ impl Requests {
             13 => Change::DeleteApp(path(id)),
             14 | 15 => Change::Restart(path(id)),
             16 | 17 => Change::Rollback(leader.app(&path(id))?.deployment?),
-            18 => return Some(Request::Cancel(leader.app(&path(id))?.deployment?)),
+            18 => {
+                return Some(Request::command(Command::Cancel(
+                    leader.app(&path(id))?.deployment?,
+                )));
+            }
             19 => {
                 let version = pick(&mut self.rng, &leader.app_versions(&path(id))?);
                 Change::Apps {
@@ -160,11 +160,7 @@ impl Requests {
             }
             _ => return self.draw_rare(id, leader),
         };
-        Some(Request::Change {
-            change,
-            force: self.rng.chance(1, 2),
-            dry_run: false,
-        })
+        Some(Request::apply(Intent::of(change, self.rng.chance(1, 2))))
     }
 
     fn draw_rare(&mut self, id: &str, leader: &Services) -> Option<Request> {
@@ -210,10 +206,11 @@ impl Requests {
                 }
             }
         };
-        Some(Request::Change {
-            change,
-            force: self.rng.chance(1, 2),
-            dry_run,
+        let intent = Intent::of(change, self.rng.chance(1, 2));
+        Some(if dry_run {
+            Request::plan(intent)
+        } else {
+            Request::apply(intent)
         })
     }
 

@@ -5,6 +5,7 @@ use super::effects::is_selected;
 use super::placement::listens_on;
 use super::volumes::Volumes;
 use super::{Context, Verdict};
+use crate::plans::change_of;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -133,21 +134,16 @@ fn has_fixed_size(app: &App) -> bool {
 impl Truth {
     pub fn on_request(&mut self, request: &Request) {
         self.killing = None;
-        match request {
-            Request::Kill { tasks, .. }
-            | Request::Change {
-                change: Change::KillAndScale(tasks),
-                ..
-            } => match tasks {
-                Selection::Task(_, id) => self.doomed.extend([id.clone()]),
-                Selection::Tasks(ids) => self.doomed.extend(ids.iter().cloned()),
-                Selection::App { .. } => self.killing = Some(tasks.clone()),
-            },
-            Request::ResetDelay(id) => self.resetting = Some(id.clone()),
-            Request::Change {
-                change: Change::Restart(id),
-                ..
-            } => self.restarted.extend([id.clone()]),
+        match (request, change_of(request)) {
+            (Request::Kill { tasks, .. }, _) | (_, Some(Change::KillAndScale(tasks))) => {
+                match tasks {
+                    Selection::Task(_, id) => self.doomed.extend([id.clone()]),
+                    Selection::Tasks(ids) => self.doomed.extend(ids.iter().cloned()),
+                    Selection::App { .. } => self.killing = Some(tasks.clone()),
+                }
+            }
+            (Request::ResetDelay(id), _) => self.resetting = Some(id.clone()),
+            (_, Some(Change::Restart(id))) => self.restarted.extend([id.clone()]),
             _ => {}
         }
         self.volumes.is_wiping = matches!(request, Request::Kill { wipe: true, .. });

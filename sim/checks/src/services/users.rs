@@ -12,6 +12,7 @@ use super::requests::Requests;
 use super::timeouts::Timeouts;
 use super::truth::Truth;
 use super::{Context, continuity, enforce, experiments, goal, placement, pods, words};
+use crate::plans::{self, change_of, command_of};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use tepui_core::ids::TaskId;
@@ -21,8 +22,8 @@ use tepui_core::resources::Role;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Failure;
 use tepui_services::{
-    Answer, Change, CheckId, Config, Control, Error, Event, Output, PathId, Probe, ProbeOutcome,
-    ProbeResult, Reply, Request, Response, Services, Task,
+    Answer, Change, CheckId, Command, Config, Control, Error, Event, Force, Output, PathId, Probe,
+    ProbeOutcome, ProbeResult, Request, Response, Services, Task,
 };
 use tepui_sim::replicated::{Process, Users};
 
@@ -97,15 +98,14 @@ impl Deployers {
         if let Some(leader) = cx.leader() {
             self.effects.on_request(cx, leader);
         }
-        if let Request::Control(id, Control::Promote { .. }) = &request {
+        plans::enforce(cx, &self.config(), &request);
+        let command = command_of(&request);
+        if let Some(Command::Control(id, Control::Promote { .. })) = command {
             self.decisions.deadlines.promoted.insert(id.clone());
         }
-        self.may_cancel = match &request {
-            Request::Change { force, change, .. } => {
-                *force || matches!(change, Change::Rollback(_))
-            }
-            other => matches!(other, Request::Cancel(_)),
-        };
+        self.may_cancel = matches!(&request, Request::Apply { intent, .. } if intent.force == Force::Always)
+            || matches!(change_of(&request), Some(Change::Rollback(_)))
+            || matches!(command, Some(Command::Cancel(_)));
         if let Some(adaptive) = &mut self.decisions.adaptive {
             adaptive.on_request(cx, &request);
         }
@@ -376,13 +376,15 @@ impl Users for Deployers {
             enforce(cx, self.effects.on_answer(cx, &request, answer, is_guarded));
         }
         match (request, result) {
-            (Request::Change { dry_run: true, .. }, _) => {}
+            (Request::Plan { .. }, _) => {}
             (Request::ResetDelay(id), Ok(Ok(_))) => {
                 let verdict = self.decisions.on_reset(cx, &id, self.sent_at);
                 enforce(cx, verdict);
             }
-            (Request::Change { change, .. }, Ok(Ok(Reply::Changed(changed)))) => {
-                enforce(cx, self.acknowledged.on_changed(&change, &changed));
+            (ref request, Ok(Ok(ref reply)))
+                if let Some((change, changed)) = change_of(request).zip(reply.changed()) =>
+            {
+                enforce(cx, self.acknowledged.on_changed(change, changed));
             }
             (_, Ok(Err(Error::Locked(_)))) => cx.probe("services.locked"),
             (_, Err(Failure::UnknownOutcome)) => self.acknowledged.is_uncertain = true,

@@ -1,36 +1,43 @@
 //! Describes the users' requests for the timeline.
 
 use super::apps::{Behaviour, build_of};
-use tepui_services::{App, AppChange, Change, PathId, Request, Selection};
+use tepui_services::{App, AppChange, Change, Command, Force, Intent, PathId, Request, Selection};
 
 pub(super) fn request(request: &Request) -> String {
     match request {
-        Request::Change {
-            change: what,
-            dry_run: true,
+        Request::Plan { intent: what, .. } => format!("preview: {}", intent(what)),
+        Request::Apply {
+            intent: what,
+            rights,
             ..
-        } => format!("preview: {}", change(what)),
-        Request::Change {
-            change: what,
-            force,
-            ..
-        } => format!("{}{}", change(what), if *force { ", by force" } else { "" }),
+        } if !rights.is_admin() => format!("{}, with limited permissions", intent(what)),
+        Request::Apply { intent: what, .. } => intent(what),
         Request::Kill { tasks, wipe: false } => format!("kill {}", selection(tasks)),
         Request::Kill { tasks, wipe: true } => format!("kill and wipe {}", selection(tasks)),
-        Request::Cancel(id) => format!("cancel deployment {id}"),
-        Request::Control(id, control) => format!("{control:?} deployment {id}"),
         Request::Move(moves) => list(moves.iter().map(|(id, to)| format!("move {id} to {to:?}"))),
         Request::Spare(id, on) => format!("make a spare for {id} on {on}"),
         Request::Wipe(key) => format!("wipe {key}"),
-        Request::WipeRemoved(version) => format!("wipe what was removed at {version}"),
         Request::ResetDelay(id) => format!("reset the delay of {id}"),
         Request::Subscribe(url) => format!("subscribe {url}"),
         Request::Unsubscribe(url) => format!("unsubscribe {url}"),
-        Request::Guarded { change: what, .. } => {
-            format!("{}, with limited permissions", change(what))
-        }
         other => format!("{other:?}"),
     }
+}
+
+fn intent(intent: &Intent) -> String {
+    let mut text = match &intent.command {
+        Some(Command::Cancel(id)) => format!("cancel deployment {id}"),
+        Some(Command::Control(id, control)) => format!("{control:?} deployment {id}"),
+        Some(other) => format!("{other:?}"),
+        None => list(intent.changes.iter().map(change)),
+    };
+    if intent.force == Force::Always {
+        text.push_str(", by force");
+    }
+    if intent.wipe {
+        text.push_str(", and wipe");
+    }
+    text
 }
 
 fn change(change: &Change) -> String {

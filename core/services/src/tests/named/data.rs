@@ -23,10 +23,12 @@ fn an_unused_volume_stays_and_returns_with_its_data() {
     let changed = cluster.deploy(with_db());
     assert_eq!(owners(&changed.data), (vec![], vec!["/shop/data".into()]));
     let key = cluster.key("/shop/data");
-    let changed = cluster.deploy(Change::DeleteGroup(path("/shop")));
-    assert_eq!(changed.data.left_behind[0].fate, DataFate::KeptIndefinitely);
-    let wipe_removed = Request::WipeRemoved(changed.deployment.version);
-    cluster.host.bench.request(wipe_removed).unwrap();
+    let mut removal = Intent::of(Change::DeleteGroup(path("/shop")), true);
+    removal.wipe = true;
+    let reply = cluster.host.bench.request(Request::apply(removal)).unwrap();
+    let left = &reply.changed().unwrap().data.left_behind;
+    assert_eq!(left[0].fate, DataFate::KeptIndefinitely);
+    cluster.run(40);
 
     // Neither time nor an app that lacks disk space deletes it.
     cluster.submit(put(&sized("/big", 10, 450)));

@@ -61,7 +61,8 @@ fn an_app_can_opt_out_and_in_again_also_with_canaries() {
             cluster.run(5);
             if canaries > 0 {
                 assert_eq!(commands(&cluster, "/shop/db"), [cmd]);
-                let promote = Request::Control(id, Control::Promote { force: false });
+                let promote =
+                    Request::command(Command::Control(id, Control::Promote { force: false }));
                 cluster.host.bench.request(promote).unwrap();
                 cluster.run(3);
             }
@@ -202,8 +203,8 @@ fn an_unapproved_version_keeps_the_data_that_it_has_written() {
             cluster.run(4);
         }
         for request in [
-            Request::Control(id.clone(), Control::Pause),
-            Request::Cancel(id),
+            Request::command(Command::Control(id.clone(), Control::Pause)),
+            Request::command(Command::Cancel(id)),
         ] {
             cluster.host.bench.request(request).unwrap();
             let task = cluster.task("/shop/db");

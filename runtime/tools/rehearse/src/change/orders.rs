@@ -17,7 +17,7 @@ use tepui_formats::is_job;
 use tepui_jobs::Job;
 use tepui_process::cli::Failure;
 use tepui_services::{
-    App, AppChange, Change, Changed, Error, Mode, PathId, Reply, Request, Services,
+    App, AppChange, Change, Changed, Error, Intent, Mode, PathId, Request, Services,
 };
 
 /// The placeholder command for an app whose program differs from the one that currently runs.
@@ -179,14 +179,14 @@ impl Planner<'_> {
             mono: Time::ZERO,
             wall: self.cluster.export.taken_at,
         };
-        let request = Request::Change {
-            change: change.clone(),
-            force: true,
-            dry_run,
+        let intent = Intent::of(change.clone(), true);
+        let request = if dry_run {
+            Request::plan(intent)
+        } else {
+            Request::apply(intent)
         };
         match services.on_request(now, request, &mut Step::default()) {
-            Ok(Reply::Changed(changed)) => Ok(*changed),
-            Ok(_) => unreachable!("a change has this reply"),
+            Ok(reply) => Ok(reply.into_changed().expect("the intent has a change")),
             // The change itself is valid, and was refused only because of the limit on deployments.
             // So a dry run can still show its effects.
             Err(Error::TooManyDeployments(most)) => {

@@ -17,7 +17,7 @@ use tepui_core::scheduler::replicated::{Entries, Replicated, Step};
 use tepui_core::time::{Now, Time};
 use tepui_export::{Apps, Executor, Framework, Scheduler, Task};
 use tepui_services::{
-    App, AppChange, Change, Config, Mode, Output, Reply, Request, Services, export,
+    App, AppChange, Change, Command, Config, Intent, Mode, Output, Reply, Request, Services, export,
 };
 use tepui_workload::SecretVersions;
 
@@ -147,13 +147,9 @@ impl Adoption<'_> {
             apps: vec![(id.clone(), AppChange::Replace(Arc::new(app)))],
             mode: Mode::Put,
         };
-        self.request(Request::Change {
-            change,
-            force: true,
-            dry_run: false,
-        })?;
+        self.request(Request::apply(Intent::of(change, true)))?;
         if let Some(open) = self.services.app(&id).and_then(|view| view.deployment) {
-            self.request(Request::Cancel(open))?;
+            self.request(Request::command(Command::Cancel(open)))?;
         }
         Ok(())
     }

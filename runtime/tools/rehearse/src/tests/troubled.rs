@@ -9,7 +9,7 @@ use tepui_core::model::Quota;
 use tepui_core::resources::{Resources, Scalar};
 use tepui_export::{AgentState, Export};
 use tepui_services::placement::Reliability;
-use tepui_services::{App, Control, ReadinessCheck, Request};
+use tepui_services::{App, Command, Control, ReadinessCheck, Request};
 
 fn web(cmd: &str) -> App {
     App {
@@ -150,7 +150,10 @@ fn a_paused_update_is_advised_to_resume() {
     let mut cluster = running();
     cluster.carry_out(&put(&[never_ready()]));
     let view = cluster.services.app(&sample::path("/web")).unwrap();
-    cluster.request(Request::Control(view.deployment.unwrap(), Control::Pause));
+    cluster.request(Request::command(Command::Control(
+        view.deployment.unwrap(),
+        Control::Pause,
+    )));
     let words = "--scale /web=3 --force --within 2min";
     saved(&cluster.export()).expect(words, 1, &["tepui resume /web"]);
 }

@@ -5,7 +5,7 @@ use crate::network::Context;
 use std::ops::Range;
 use std::time::Duration;
 use tepui_core::rng::Rng;
-use tepui_services::{Change, PathId, Request, RoutingRequest};
+use tepui_services::{Change, Intent, PathId, Request, RoutingRequest};
 
 const FAULT_LASTS_MAX: Duration = Duration::from_secs(20);
 
@@ -183,11 +183,10 @@ impl Outage {
         }
         let apps = cx.leader().map(|leader| leader.apps(&PathId::root()));
         for view in apps.unwrap_or_default() {
-            let request = Request::Change {
-                change: Change::DeleteApp(view.definition.app.id.clone()),
-                force: true,
-                dry_run: false,
-            };
+            let request = Request::apply(Intent::of(
+                Change::DeleteApp(view.definition.app.id.clone()),
+                true,
+            ));
             cx.request_in(term, request);
         }
         cx.request_in(term, Request::Routing(RoutingRequest::SetNetwork(None)));

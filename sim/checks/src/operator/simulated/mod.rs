@@ -320,7 +320,7 @@ impl Users for SimulatedOperator {
         let Some((_, order)) = self.open.take_if(|(open, _)| *open == id) else {
             return;
         };
-        let Ok(Some(Ok(reply))) = result else {
+        let Ok(Some(Ok(_))) = result else {
             return;
         };
         let Some(order) = order else { return };
@@ -333,11 +333,6 @@ impl Users for SimulatedOperator {
             && self.final_deploy.as_ref() == Some(&order)
         {
             self.phase = Phase::Deploying(count + 1);
-        }
-        if let Reply::Changed(changed) = &reply
-            && let Some(request) = orders::follow_up(&order, changed)
-        {
-            self.send(cx, None, Input::Request(request));
         }
     }
 

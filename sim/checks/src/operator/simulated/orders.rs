@@ -9,16 +9,12 @@ use tepui_core::ids::{AgentId, FrameworkId, TaskId};
 use tepui_core::message::operator::Request as MasterRequest;
 use tepui_core::model::DrainConfig;
 use tepui_services::{
-    AppChange, Change, Changed, Control, DeploymentId, Mode, Ratio, Request, Selection,
+    AppChange, Change, Command, Control, DeploymentId, Intent, Mode, Ratio, Request, Selection,
 };
 use tepui_sim::replicated::Intervention;
 
 fn forced(change: Change) -> Request {
-    Request::Change {
-        change,
-        force: true,
-        dry_run: false,
-    }
+    Request::apply(Intent::of(change, true))
 }
 
 fn task_id(text: &str) -> TaskId {
@@ -35,14 +31,13 @@ fn request(order: &Order) -> Option<Request> {
     Some(match order {
         Order::Deploy { build, force } => {
             let app = Arc::new(definition(build));
-            Request::Change {
-                change: Change::Apps {
+            Request::apply(Intent::of(
+                Change::Apps {
                     apps: vec![(app.id.clone(), AppChange::Replace(app))],
                     mode: Mode::Put,
                 },
-                force: *force,
-                dry_run: false,
-            }
+                *force,
+            ))
         }
         Order::Scale {
             workload,
@@ -52,7 +47,10 @@ fn request(order: &Order) -> Option<Request> {
             mode: Mode::Update,
         }),
         Order::Restart(workload) => forced(Change::Restart(path(*workload))),
-        Order::Destroy { workload, .. } => forced(Change::DeleteApp(path(*workload))),
+        Order::Destroy { workload, wipe } => Request::apply(Intent {
+            wipe: *wipe,
+            ..Intent::of(Change::DeleteApp(path(*workload)), true)
+        }),
         Order::ScaleGroup { percent } => {
             forced(Change::ScaleGroup(group(), Ratio::percent(*percent)))
         }
@@ -80,20 +78,14 @@ fn request(order: &Order) -> Option<Request> {
 
 fn steer(id: DeploymentId, steering: Steering) -> Request {
     match steering {
-        Steering::Pause => Request::Control(id, Control::Pause),
-        Steering::Resume => Request::Control(id, Control::Resume),
-        Steering::Promote => Request::Control(id, Control::Promote { force: false }),
-        Steering::Cancel => Request::Cancel(id),
+        Steering::Pause => Request::command(Command::Control(id, Control::Pause)),
+        Steering::Resume => Request::command(Command::Control(id, Control::Resume)),
+        Steering::Promote => {
+            Request::command(Command::Control(id, Control::Promote { force: false }))
+        }
+        Steering::Cancel => Request::command(Command::Cancel(id)),
         Steering::Rollback => forced(Change::Rollback(id)),
     }
-}
-
-/// The follow-up request of an order. Only destroying an app with `wipe` needs one, to wipe the
-/// volumes of the removed app.
-pub(super) fn follow_up(order: &Order, changed: &Changed) -> Option<Request> {
-    let wipes = matches!(order, Order::Destroy { wipe: true, .. });
-    let has_removed = !changed.deployment.steps.is_empty();
-    (wipes && has_removed).then(|| Request::WipeRemoved(changed.deployment.version))
 }
 
 /// Converts an order that the masters or a host execute to an intervention in the simulated

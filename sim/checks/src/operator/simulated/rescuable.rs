@@ -7,6 +7,7 @@
 
 use super::backup_rules::{BackupRules, Lists};
 use crate::operator::model::Verdict;
+use crate::plans::{self, Stored};
 use crate::successor;
 use std::sync::Arc;
 use tepui_core::ids::{AgentId, TaskId};
@@ -37,6 +38,8 @@ pub(crate) struct Rescuable {
     backup_rules: BackupRules,
     /// The first violation of those rules.
     pub backup_verdict: Verdict,
+    /// The first plan that was wrong.
+    plan_verdict: Verdict,
 }
 
 impl Rescuable {
@@ -109,6 +112,7 @@ impl Replicated for Rescuable {
             config: config.clone(),
             backup_rules: BackupRules::default(),
             backup_verdict: Ok(()),
+            plan_verdict: Ok(()),
         })
     }
 
@@ -134,7 +138,17 @@ impl Replicated for Rescuable {
                 }
                 Some(answer)
             }
-            Input::Request(request) => Some(self.services.as_mut()?.on_request(now, request, step)),
+            Input::Request(request) => {
+                let services = self.services.as_mut()?;
+                if self.plan_verdict.is_ok() {
+                    let stored = Stored {
+                        config: &self.config,
+                        entries: &self.entries,
+                    };
+                    self.plan_verdict = plans::check(services, Some(stored), now, &request);
+                }
+                Some(services.on_request(now, request, step))
+            }
             Input::Rescue(backup) => {
                 self.services = None;
                 (self.entries.keys()).for_each(|key| step.delete(key.clone()));
@@ -188,9 +202,12 @@ impl Replicated for Rescuable {
 
     const INVARIANTS: &'static [Invariant<Rescuable>] = &[Invariant {
         id: "operator.services-keep-their-invariants",
-        why: "All invariants of the services scheduler hold.",
+        why: "All invariants of the services scheduler hold, and its plans are exact.",
         cost: Cost::Linear,
         holds: |state| {
+            if let Err((invariant, found)) = &state.plan_verdict {
+                return Err(format!("{invariant}: {found}"));
+            }
             let all = state.services.iter();
             let mut found =
                 all.flat_map(|one| invariant::check(Services::INVARIANTS, one, Cost::Linear));

@@ -34,7 +34,7 @@ use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Failure;
 use tepui_core::time::Wall;
 use tepui_services::{
-    Answer, App, AppChange, Change, Config, Mode, Reply, Request, Selection, Services,
+    Answer, App, AppChange, Change, Config, Intent, Mode, Reply, Request, Selection, Services,
 };
 use tepui_sim::replicated::Users;
 
@@ -114,26 +114,23 @@ pub(crate) struct Teams {
 fn put(team: &str, app: App) -> Request {
     let rights = Rights {
         may: vec![Verb::View, Verb::Deploy],
-        apps: vec![team.into()],
+        apps: vec![format!("{team}/%")],
         ..Rights::default()
     };
-    Request::Guarded {
-        change: Change::Apps {
-            apps: vec![(app.id.clone(), AppChange::Replace(Arc::new(app)))],
-            mode: Mode::Put,
-        },
-        force: true,
-        dry_run: false,
-        rights: Arc::new(rights),
-    }
+    Request::apply_as(
+        Intent::of(
+            Change::Apps {
+                apps: vec![(app.id.clone(), AppChange::Replace(Arc::new(app)))],
+                mode: Mode::Put,
+            },
+            true,
+        ),
+        rights,
+    )
 }
 
 fn delete(id: &str) -> Request {
-    Request::Change {
-        change: Change::DeleteGroup(path(id)),
-        force: true,
-        dry_run: false,
-    }
+    Request::apply(Intent::of(Change::DeleteGroup(path(id)), true))
 }
 
 /// Whether all instances of the app run in its latest version.
@@ -148,10 +145,15 @@ fn is_complete(leader: &Services, id: &str) -> bool {
 }
 
 impl Teams {
+    fn send(&self, cx: &mut Context<'_>, request: Request) -> u64 {
+        crate::plans::enforce(cx, &self.config(), &request);
+        cx.request(request)
+    }
+
     fn give_order(&mut self, cx: &mut Context<'_>, leader: &Services) {
         for app in [definitions::web(0), definitions::database()] {
             if leader.app(&app.id).is_none() {
-                cx.request(put("/bank", app));
+                self.send(cx, put("/bank", app));
                 return;
             }
         }
@@ -159,17 +161,17 @@ impl Teams {
             return;
         }
         if let Some(app) = self.greed.pop_front() {
-            cx.request(put("/greedy", app));
+            self.send(cx, put("/greedy", app));
         } else if cx.now() >= self.disturbed.0 + DISTURB_EVERY && is_complete(leader, WEB) {
             self.disturb(cx, leader);
         } else if self.rng.chance(1, 12) {
             self.change_site(cx, leader);
         } else if self.rng.chance(1, 12) && !self.released.is_empty() && self.theft.is_none() {
             let domain = pick(&mut self.rng, &self.released);
-            self.theft = Some(cx.request(put(
-                "/greedy",
-                definitions::site("/greedy/thief", &[domain], 0),
-            )));
+            self.theft = Some(self.send(
+                cx,
+                put("/greedy", definitions::site("/greedy/thief", &[domain], 0)),
+            ));
         }
     }
 
@@ -185,7 +187,9 @@ impl Teams {
                 let tasks = Selection::Tasks(vec![task_id]);
                 cx.request(Request::Kill { tasks, wipe: false });
             }
-            _ => drop(cx.request(put("/bank", definitions::web(self.serial)))),
+            _ => {
+                self.send(cx, put("/bank", definitions::web(self.serial)));
+            }
         }
     }
 
@@ -195,14 +199,14 @@ impl Teams {
             self.serial += 1;
             let id = format!("/bank/sites/s{}", self.serial);
             let domain = format!("s{}.bank.test", self.serial);
-            cx.request(put("/bank", definitions::site(&id, &[domain], 1)));
+            self.send(cx, put("/bank", definitions::site(&id, &[domain], 1)));
             return;
         };
         let is_awaited = |wait: &Wait| matches!(wait, Wait::Start(..) | Wait::Certificate(_));
         if cx.is_stored() && !self.waits.keys().any(is_awaited) {
             let sites = view.definition.app.routing.sites();
             self.released.extend(sites.map(|site| site.domain.clone()));
-            cx.request(delete("/bank/sites"));
+            self.send(cx, delete("/bank/sites"));
         }
     }
 
@@ -328,7 +332,7 @@ impl Users for Teams {
         if !cx.is_healed() {
             self.give_order(cx, leader);
         } else if !leader.apps(&path("/greedy")).is_empty() {
-            cx.request(delete("/greedy"));
+            self.send(cx, delete("/greedy"));
         }
     }
 

@@ -14,7 +14,7 @@ use tepui_core::resources::{Resource, Resources, Scalar};
 use tepui_core::time::Wall;
 use tepui_services::{
     App, AppView, Change, KillCause, PathId, Request, Retention, Selection, Services, Task,
-    Version, VolumeState, VolumeView,
+    VolumeState, VolumeView,
 };
 
 pub const KEEP_VOLUMES: Duration = Duration::from_secs(50);
@@ -91,15 +91,11 @@ impl Data {
         };
         match request {
             Request::Wipe(key) => self.wiping = [Arc::clone(key)].into(),
-            Request::WipeRemoved(version) => {
-                let since = |view: &VolumeView| view.kept.map(|(since, _)| Version(since));
-                self.wiping = keys(&|v| v.state == VolumeState::Kept && since(v) == Some(*version));
-            }
             Request::Kill {
                 tasks: Selection::Tasks(ids),
                 wipe: true,
             } => self.wiping = keys(&|view| view.task_id.iter().any(|id| ids.contains(id))),
-            Request::Change { change, .. } => match change {
+            Request::Apply { intent, .. } if let [change] = &intent.changes[..] => match change {
                 Change::Attach { volumes, replace } => {
                     (self.attaching, self.replacing) = (volumes.clone(), replace.clone());
                 }

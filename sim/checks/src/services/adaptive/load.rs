@@ -2,11 +2,12 @@
 
 use super::super::{Context, Verdict};
 use super::reaction::{Accepted, Reactions};
+use crate::plans::change_of;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tepui_core::ids::TaskId;
 use tepui_core::rng::Rng;
-use tepui_services::{AppView, PathId, Request, Services, Traffic, Version};
+use tepui_services::{AppChange, AppView, Change, PathId, Request, Services, Traffic, Version};
 
 pub const DOWN_AFTER: Duration = Duration::from_secs(4);
 pub const SLEEP_AFTER: Duration = Duration::from_secs(8);
@@ -47,6 +48,8 @@ pub struct Load {
     gaps: [Duration; 2],
     /// The reports that may still be fresh, by request id.
     reports: BTreeMap<u64, Report>,
+    /// The app whose number of instances the latest request of a user sets.
+    rescaled: Option<PathId>,
     reactions: Reactions,
     /// When the load balancer first confirmed the removal of each task.
     pub confirmed_at: BTreeMap<TaskId, Duration>,
@@ -60,6 +63,7 @@ impl Load {
             level: 1,
             gaps: [Duration::ZERO; 2],
             reports: BTreeMap::new(),
+            rescaled: None,
             reactions: Reactions::default(),
             confirmed_at: BTreeMap::new(),
         }
@@ -193,6 +197,15 @@ impl Load {
         Ok(())
     }
 
+    pub fn on_request(&mut self, request: &Request) {
+        self.rescaled = match change_of(request) {
+            Some(Change::Apps { apps, .. }) if let [(id, AppChange::Scale(_))] = &apps[..] => {
+                Some(id.clone())
+            }
+            _ => None,
+        };
+    }
+
     /// Checks a change of the instance count, unless a new version has set it. Call this after each
     /// step.
     pub fn check_scaling(
@@ -220,6 +233,9 @@ impl Load {
         let Some(before) = before.filter(|old| old.instances != count).filter(is_same) else {
             return Ok(());
         };
+        if self.rescaled.as_ref() == Some(&app.id) && count == app.instances {
+            return Ok(());
+        }
         cx.probe(match count {
             0 => "services.app-sleeps",
             _ if before.instances == 0 => "services.app-woken",

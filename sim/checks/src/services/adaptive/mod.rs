@@ -72,6 +72,7 @@ impl Adaptive {
         self.rollouts.on_request(request, cx.now());
         self.secrets.on_request(request);
         self.data.on_request(request);
+        self.load.on_request(request);
     }
 
     /// Handles a response. `request` is `None` for the responses to probes and reports.

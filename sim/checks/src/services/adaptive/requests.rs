@@ -12,8 +12,8 @@ use std::time::Duration;
 use tepui_core::resources::Scalar;
 use tepui_core::rng::Rng;
 use tepui_services::{
-    App, AppChange, AppView, Autoscale, Change, Control, Mode, PathId, Phase, Ratio, Request,
-    Rollout, Services, Version, VolumeState, VolumeView,
+    App, AppChange, AppView, Autoscale, Change, Command, Control, Mode, PathId, Phase, Ratio,
+    Request, Rollout, Services, VolumeState, VolumeView,
 };
 use tepui_workload::VolumeSource;
 
@@ -132,7 +132,10 @@ impl Adaptive {
                     false if view.is_paused => Control::Resume,
                     false => Control::Pause,
                 };
-                Some(Request::Control(view.deployment.id.clone(), control))
+                Some(Request::command(Command::Control(
+                    view.deployment.id.clone(),
+                    control,
+                )))
             }
             3 | 4 => {
                 let tasks = self.seen.values().flat_map(|view| view.tasks.values());
@@ -182,7 +185,9 @@ impl Adaptive {
                 Phase::Canaries | Phase::Rolling if must_fail => None,
                 _ => continue,
             };
-            return ControlFlow::Break(control.map(|control| Request::Control(id, control)));
+            return ControlFlow::Break(
+                control.map(|control| Request::command(Command::Control(id, control))),
+            );
         }
         ControlFlow::Continue(())
     }
@@ -201,7 +206,7 @@ fn about_held_upgrade(cx: &Context<'_>, leader: &Services, rng: &mut Rng) -> Opt
     )?;
     let mut app = App::clone(&view.definition.app);
     Some(match rng.below(4) {
-        0 => Request::Cancel(view.deployment?),
+        0 => Request::command(Command::Cancel(view.deployment?)),
         1 => forced(Change::Restart(app.id)),
         _ => {
             scale(&mut app, rng);
@@ -218,8 +223,7 @@ fn about_volumes(all: Vec<VolumeView>, rng: &mut Rng) -> Option<Request> {
     let (own, others): (Vec<_>, Vec<_>) = all.into_iter().partition(is_attached);
     let volume = any(rng, others)?;
     Some(match rng.below(8) {
-        0 => Request::Wipe(volume.key),
-        1 => Request::WipeRemoved(Version(volume.kept?.0)),
+        0 | 1 => Request::Wipe(volume.key),
         _ => {
             let replaced = match any(rng, own) {
                 Some(volume) if rng.chance(3, 4) => Some(volume),

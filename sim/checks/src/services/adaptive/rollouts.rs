@@ -4,13 +4,14 @@ use super::super::apps::{Behaviour, build_of};
 use super::super::scene::{Scene, is_alive};
 use super::super::truth::Truth;
 use super::super::{Context, Verdict};
+use crate::plans::{change_of, command_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::ids::TaskId;
 use tepui_services::{
-    ActionKind, AppView, Change, Control, Definition, Deployment, DeploymentId, KillCause, Outcome,
-    PathId, Request, Services, Task, Tasks, Version,
+    ActionKind, AppView, Change, Command, Control, Definition, Deployment, DeploymentId, KillCause,
+    Outcome, PathId, Request, Services, Task, Tasks, Version,
 };
 
 const CANARIES: &str = "services.canaries-wait";
@@ -44,24 +45,25 @@ pub fn has_deadline(deployment: &Deployment) -> bool {
 impl Rollouts {
     pub fn on_request(&mut self, request: &Request, now: Duration) {
         (self.sent_at, self.is_changing, self.is_undoing) = (Some(now), false, false);
-        match request {
-            Request::Control(id, Control::Promote { .. }) => drop(self.free.insert(id.clone())),
-            Request::Control(id, Control::Resume) => drop(self.paused.remove(id)),
-            Request::Change { change, .. } => {
-                self.is_changing = !matches!(change, Change::Apps { .. } | Change::Restart(_));
-                self.is_undoing = matches!(change, Change::Rollback(_));
+        match command_of(request) {
+            Some(Command::Control(id, Control::Promote { .. })) => {
+                self.free.insert(id.clone());
             }
+            Some(Command::Control(id, Control::Resume)) => drop(self.paused.remove(id)),
             _ => {}
+        }
+        if let Some(change) = change_of(request) {
+            self.is_changing = !matches!(change, Change::Apps { .. } | Change::Restart(_));
+            self.is_undoing = matches!(change, Change::Rollback(_));
         }
     }
 
     pub fn on_accepted(&mut self, request: &Request) {
-        match (request, self.sent_at) {
-            (Request::Control(id, Control::Pause), _) => drop(self.paused.insert(id.clone())),
-            (Request::Move(moves), Some(at)) => {
-                (self.moves).extend(moves.iter().map(|(id, _)| (id.clone(), at)));
-            }
-            _ => {}
+        if let Some(Command::Control(id, Control::Pause)) = command_of(request) {
+            self.paused.insert(id.clone());
+        }
+        if let (Request::Move(moves), Some(at)) = (request, self.sent_at) {
+            (self.moves).extend(moves.iter().map(|(id, _)| (id.clone(), at)));
         }
     }
 

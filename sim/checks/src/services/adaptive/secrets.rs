@@ -4,6 +4,7 @@
 
 use super::super::truth::Truth;
 use super::super::{Context, Verdict};
+use crate::plans::change_of;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tepui_core::access::SECRET_VERSION_LABEL;
@@ -141,11 +142,7 @@ impl Secrets {
     }
 
     pub fn on_request(&mut self, request: &Request) {
-        if let Request::Change {
-            change: Change::Restart(id),
-            ..
-        } = request
-        {
+        if let Some(Change::Restart(id)) = change_of(request) {
             self.restarted.insert(id.clone());
         }
     }

@@ -17,6 +17,7 @@ pub(super) use orders::{put, unforced};
 use super::continuity::{nothing_is_overlooked, subscribed};
 use super::events::Subscriber;
 use super::instances;
+use crate::plans::{self, Stored};
 use crate::successor;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -307,12 +308,13 @@ impl Bench {
 
     /// Sends a request without advancing time.
     pub fn ask(&mut self, request: Request) -> Checked<Answer> {
-        let is_preview = matches!(
-            request,
-            Request::Change { dry_run: true, .. }
-                | Request::Guarded { dry_run: true, .. }
-                | Request::StartingEmpty { dry_run: true, .. }
-        );
+        let is_preview = matches!(request, Request::Plan { .. });
+        let stored = Stored {
+            config: &self.config,
+            entries: &self.entries,
+        };
+        let checked = plans::check(&self.services, Some(stored), self.clock(), &request);
+        checked.map_err(|(invariant, found)| format!("{invariant}: {found}"))?;
         self.has_news |= !matches!(request, Request::Probed(_));
         let (answer, has_acted) = self.step(|services, now, step| {
             let answer = services.on_request(now, request, step);

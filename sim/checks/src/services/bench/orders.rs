@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::ids::TaskId;
 use tepui_services::{
-    App, AppChange, Change, Changed, Control, DeploymentId, Error, HealthCheck, KillSelection,
-    Mode, Reply, Request, Selection, UnreachableStrategy, UpgradeStrategy,
+    App, AppChange, Change, Changed, Command, Control, DeploymentId, Error, HealthCheck, Intent,
+    KillSelection, Mode, Reply, Request, Selection, UnreachableStrategy, UpgradeStrategy,
 };
 use tepui_workload::{Container, ContainerKind, PersistentVolume, Volume, VolumeSource};
 
@@ -27,11 +27,7 @@ pub fn put(apps: &[&App]) -> Change {
 }
 
 pub fn unforced(change: Change) -> Request {
-    Request::Change {
-        change,
-        force: false,
-        dry_run: false,
-    }
+    Request::apply(Intent::of(change, false))
 }
 
 impl Bench {
@@ -129,10 +125,8 @@ impl Bench {
 
     /// Applies a change with `force`.
     pub fn change(&mut self, change: Change) -> Checked<Changed> {
-        match self.order(forced(change))? {
-            Reply::Changed(changed) => Ok(*changed),
-            other => Err(format!("a change is answered with {other:?}")),
-        }
+        let changed = self.order(forced(change))?.into_changed();
+        changed.ok_or_else(|| "a change is answered with its result".into())
     }
 
     pub fn put(&mut self, app: &App) -> Checked<Changed> {
@@ -172,12 +166,16 @@ impl Bench {
     }
 
     pub fn control(&mut self, app: &App, control: Control) -> Checked {
-        self.order(Request::Control(self.deployment(app)?, control))
-            .map(drop)
+        self.order(Request::command(Command::Control(
+            self.deployment(app)?,
+            control,
+        )))
+        .map(drop)
     }
 
     pub fn cancel(&mut self, app: &App) -> Checked {
-        self.order(Request::Cancel(self.deployment(app)?)).map(drop)
+        self.order(Request::command(Command::Cancel(self.deployment(app)?)))
+            .map(drop)
     }
 
     pub fn roll_back(&mut self, app: &App) -> Checked<Changed> {

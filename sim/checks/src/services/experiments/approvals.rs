@@ -4,7 +4,7 @@ use super::super::bench::{Bench, Checked, MINUTE, Program, SECOND, put, require,
 use super::Experiment;
 use super::rollouts::guarded;
 use super::upgrades::strategy;
-use tepui_services::{App, Change, CheckId, Control, Phase, Request};
+use tepui_services::{App, Change, CheckId, Command, Control, Phase, Request};
 
 pub(super) const ALL: &[Experiment] = &[
     canaries_wait_for_their_promotion,
@@ -93,7 +93,7 @@ fn promotions_need_canaries_that_serve(bench: &mut Bench) -> Checked {
     new.rollout.canaries = 1;
     bench.put(&new)?;
     bench.maybe_fail_over()?;
-    let promotion = Request::Control(bench.deployment(&new)?, PROMOTE);
+    let promotion = Request::command(Command::Control(bench.deployment(&new)?, PROMOTE));
     bench.refuse(promotion.clone(), "a promotion requires ready canaries")?;
     bench.control(&new, Control::Promote { force: true })?;
     require(

@@ -149,7 +149,7 @@ fn versions_are_listed_and_restored(bench: &mut Bench) -> Checked {
         // Send the changes without advancing time. Versions must increase even if several changes
         // arrive in one millisecond.
         let request = forced(put(&[&app]));
-        let Ok(Reply::Changed(changed)) = bench.ask(request)? else {
+        let Some(changed) = bench.ask(request)?.ok().and_then(Reply::into_changed) else {
             return Err("the change is accepted".into());
         };
         let version = changed.deployment.version;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::access::{Rights, Verb};
 use tepui_core::resources::Scalar;
-use tepui_services::{App, Change, DeletionCause, Reclaim, Request, Version};
+use tepui_services::{App, Change, DeletionCause, Intent, Reclaim, Request};
 
 pub(super) const ALL: &[Experiment] = &[
     kept_volumes_expire,
@@ -22,21 +22,18 @@ pub(super) const ALL: &[Experiment] = &[
 
 /// Deploys an app with one instance, and removes it. Returns the key of its volume, and the version
 /// of the deployment that removed the app.
-fn leave_volume(bench: &mut Bench, app: &App) -> Checked<(Key, Version)> {
+fn leave_volume(bench: &mut Bench, app: &App) -> Checked<Key> {
     bench.deploy(app)?;
     let key = used(bench, app).remove(0);
-    let version = bench
-        .change(Change::DeleteApp(app.id.clone()))?
-        .deployment
-        .version;
+    bench.change(Change::DeleteApp(app.id.clone()))?;
     bench.wait(5 * SECOND)?;
-    Ok((key, version))
+    Ok(key)
 }
 
 fn kept_volumes_expire(bench: &mut Bench) -> Checked {
     let app = bench.database("/db", 1, 50);
     let time = bench.config.keep_volumes;
-    let (key, _) = leave_volume(bench, &app)?;
+    let key = leave_volume(bench, &app)?;
     let mut due = bench.now - 5 * SECOND + time;
     let reserved = ["cpus", "mem", "disk"].map(|name| bench.cluster.reserved(name));
     require(
@@ -94,7 +91,7 @@ fn without_a_keep_time_volumes_end_with_their_app(bench: &mut Bench) -> Checked 
 
 fn kept_volumes_can_be_taken_back(bench: &mut Bench) -> Checked {
     let app = bench.database("/db", 1, 50);
-    let (key, _) = leave_volume(bench, &app)?;
+    let key = leave_volume(bench, &app)?;
     bench.maybe_fail_over()?;
     if bench.toss() {
         bench.change(attach(&key, &[]))?;
@@ -121,9 +118,13 @@ fn kept_volumes_can_be_taken_back(bench: &mut Bench) -> Checked {
 fn a_wipe_of_a_removal_spares_older_volumes(bench: &mut Bench) -> Checked {
     let app = bench.database("/db", 1, 50);
     leave_volume(bench, &app)?;
-    let (key, removal) = leave_volume(bench, &app)?;
+    bench.deploy(&app)?;
+    let key = used(bench, &app).remove(0);
     bench.maybe_fail_over()?;
-    bench.order(Request::WipeRemoved(removal))?;
+    let mut removal = Intent::of(Change::DeleteApp(app.id.clone()), true);
+    removal.wipe = true;
+    bench.order(Request::apply(removal))?;
+    bench.wait(5 * SECOND)?;
     require_deleted(bench, &[&key], DeletionCause::Wiped)
 }
 
@@ -145,7 +146,7 @@ fn only_the_oldest_kept_volumes_give_way(bench: &mut Bench) -> Checked {
     let mut keys = Vec::new();
     for (id, size) in ids.into_iter().zip([10, 300, 300, 300]) {
         let app = bench.database(id, 1, size);
-        keys.push(leave_volume(bench, &app)?.0);
+        keys.push(leave_volume(bench, &app)?);
     }
     bench.maybe_fail_over()?;
     // The small volume is the oldest, but reclaiming it would not help.
@@ -177,7 +178,7 @@ fn some_volumes_never_give_way(bench: &mut Bench) -> Checked {
             leave_volume(bench, &owner)?;
         }
         1 => {
-            let (key, _) = leave_volume(bench, &owner)?;
+            let key = leave_volume(bench, &owner)?;
             bench.order(Request::SetAside(key))?;
         }
         2 => {
@@ -211,12 +212,7 @@ fn put_with(bench: &mut Bench, app: &App, verb: Verb, pattern: &str) -> Checked 
         apps: vec![pattern.into()],
         ..Rights::default()
     };
-    bench.order(Request::Guarded {
-        change: put(&[app]),
-        force: true,
-        dry_run: false,
-        rights: Arc::new(rights),
-    })?;
+    bench.order(Request::apply_as(Intent::of(put(&[app]), true), rights))?;
     bench.maybe_fail_over().map(drop)
 }
 
@@ -225,7 +221,7 @@ fn reclaiming_needs_the_authors_permission(bench: &mut Bench) -> Checked {
     bench.configure(|config| config.reclaim = reclaim)?;
     bench.cluster.activate_only(0);
     let owner = bench.database("/bank/db", 1, 600);
-    let (key, _) = leave_volume(bench, &owner)?;
+    let key = leave_volume(bench, &owner)?;
     let mut app = App {
         instances: 0,
         ..greedy(bench, 700)
@@ -252,7 +248,7 @@ fn an_author_who_only_deploys_reclaims_nothing(bench: &mut Bench) -> Checked {
     bench.configure(|config| config.reclaim = Reclaim::ByPermission)?;
     bench.cluster.activate_only(0);
     let owner = bench.database("/shop/db", 1, 600);
-    let (key, _) = leave_volume(bench, &owner)?;
+    let key = leave_volume(bench, &owner)?;
     // The new app may have the id of the volume's owner.
     let id = bench.pick(&["/shop/db", "/shop/new"]);
     let app = bench.database(id, 1, 700);

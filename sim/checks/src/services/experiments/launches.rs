@@ -10,7 +10,7 @@ use tepui_core::access::SECRET_VERSION_LABEL;
 use tepui_core::ids::TaskId;
 use tepui_core::model::{TaskInfo, TaskState, TaskStatus};
 use tepui_core::resources::{Role, Scalar};
-use tepui_services::{Affected, App, HealthCheck, HealthProtocol, Task};
+use tepui_services::{Affected, App, HealthCheck, HealthProtocol, Intent, Task};
 use tepui_workload::{CheckPort, DefaultUser, Fetch, Limit, Probe, TaskSpec};
 
 pub(super) const ALL: &[Experiment] = &[
@@ -110,10 +110,9 @@ fn tasks_get_their_definition(bench: &mut Bench) -> Checked {
 
 /// The task specifications that the permission check receives for the app.
 fn outlines(bench: &Bench, app: &App) -> Checked<Vec<TaskSpec>> {
-    let affected = bench.services.affected(
-        &tepui_services::Intent::of(put(&[app]), false),
-        bench.clock(),
-    );
+    let affected = bench
+        .services
+        .affected(&Intent::of(put(&[app]), false), bench.clock());
     let mut all = Vec::new();
     for one in affected.map_err(|why| format!("the app is refused: {why:?}"))? {
         if let Affected::App { outlines, .. } = one {

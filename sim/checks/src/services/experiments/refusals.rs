@@ -9,12 +9,12 @@ use super::launches::pod;
 use super::volumes::{attach, make_spare, used};
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_core::access::Rights;
+use tepui_core::access::{Rights, Verb};
 use tepui_core::resources::{Role, Scalar};
 use tepui_services::{
-    Affected, App, AppChange, Autoscale, Change, Control, DeploymentId, Error, GroupUpdate,
-    HealthProtocol, Mode, PathId, Ratio, ReadinessCheck, Request, SINGLE_INSTANCE_LABEL, Selection,
-    UnreachableStrategy, Version,
+    Affected, App, AppChange, Autoscale, Change, Command, Control, DeploymentId, Error,
+    GroupUpdate, HealthProtocol, Intent, Mode, PathId, Ratio, ReadinessCheck, Request,
+    SINGLE_INSTANCE_LABEL, Selection, UnreachableStrategy, Version,
 };
 use tepui_workload::{Limit, Network};
 
@@ -239,8 +239,8 @@ fn targets_must_exist(bench: &mut Bench) -> Checked {
             tasks: Selection::Task(app.id.clone(), task_id),
             wipe: false,
         },
-        Request::Cancel(none.clone()),
-        Request::Control(none, Control::Pause),
+        Request::command(Command::Cancel(none.clone())),
+        Request::command(Command::Control(none, Control::Pause)),
         Request::ResetDelay(missing),
         Request::Spare(app.id.clone(), agent_id),
         Request::Wipe("shop_web.none".into()),
@@ -305,11 +305,7 @@ fn deployments_are_limited(bench: &mut Bench) -> Checked {
         "the refusal names the limit",
     )?;
     let change = Change::Restart(first.id.clone());
-    bench.order(Request::Change {
-        change,
-        force: false,
-        dry_run: true,
-    })?;
+    bench.order(Request::plan(Intent::of(change, false)))?;
     let repaired = bench.rebuilt(&first, Program::GOOD);
     bench.deploy(&repaired)?;
     bench.deploy(&third)
@@ -366,22 +362,23 @@ fn guards_see_all_that_a_change_affects(bench: &mut Bench) -> Checked {
         is_permitted(bench, &change, false)?,
         "scaling requires no permission to launch",
     )?;
-    let request = Request::Guarded {
-        change,
-        force: false,
-        dry_run: false,
-        rights: Arc::new(Rights::default()),
+    let rights = Rights {
+        may: vec![Verb::Deploy],
+        apps: vec!["/shop/%".into()],
+        ..Rights::default()
     };
-    bench.order(request).map(drop)
+    let intent = Intent::of(change, false);
+    let stranger = Request::apply_as(intent.clone(), Rights::default());
+    bench.refuse(stranger, "a change needs a permission")?;
+    bench.order(Request::apply_as(intent, rights)).map(drop)
 }
 
 /// Whether a change is permitted for a caller who may change the apps in `/shop`, but not run tasks
 /// as root.
 fn is_permitted(bench: &Bench, change: &Change, force: bool) -> Checked<bool> {
-    let affected = bench.services.affected(
-        &tepui_services::Intent::of(change.clone(), force),
-        bench.clock(),
-    );
+    let affected = bench
+        .services
+        .affected(&Intent::of(change.clone(), force), bench.clock());
     let affected = affected.map_err(|why| format!("the change is refused: {why:?}"))?;
     Ok(affected.iter().all(|one| match one {
         Affected::Roles => false,

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tepui_core::resources::Scalar;
 use tepui_services::{
-    App, Autoscale, Change, Control, HealthProtocol, PathId, Ratio, Request, Traffic,
+    App, AppChange, Autoscale, Change, Control, HealthProtocol, Mode, PathId, Ratio, Request,
+    Traffic,
 };
 
 pub(super) const ALL: &[Experiment] = &[
@@ -434,7 +435,10 @@ fn changes_keep_the_current_number(bench: &mut Bench) -> Checked {
         4 => (app.autoscale, expected) = (None, 1),
         5 => {
             expected = 1;
-            bench.order(Request::Rescale(app.id.clone()))?;
+            bench.change(Change::Apps {
+                apps: vec![(app.id.clone(), AppChange::Scale(1))],
+                mode: Mode::Update,
+            })?;
         }
         _ => {
             (app.instances, expected) = (6, 6);

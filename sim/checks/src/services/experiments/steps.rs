@@ -4,7 +4,9 @@ use super::super::bench::{Bench, Checked, MINUTE, Program, SECOND, put, require}
 use super::super::requests::forced;
 use super::Experiment;
 use tepui_core::model::TaskState;
-use tepui_services::{App, Awaited, Change, Request, Restart, StepOutcome, UnreachableStrategy};
+use tepui_services::{
+    App, Awaited, Change, Command, Request, Restart, StepOutcome, UnreachableStrategy,
+};
 
 pub(super) const ALL: &[Experiment] = &[
     apps_follow_their_edges,
@@ -241,7 +243,10 @@ fn a_forced_change_waits_for_the_running_step(bench: &mut Bench) -> Checked {
     let start = bench.now;
     bench.put(&skipped)?;
     let rule = "a deployment whose step is unfinished cannot be cancelled";
-    bench.refuse(Request::Cancel(bench.deployment(&old)?), rule)?;
+    bench.refuse(
+        Request::command(Command::Cancel(bench.deployment(&old)?)),
+        rule,
+    )?;
     let first = bench.any_task(&step)?.id.clone();
     let new = bench.rebuilt(&old, Program::GOOD);
     bench.measure(&step);

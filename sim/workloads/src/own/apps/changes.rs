@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::procedure::ProcedureId;
 use tepui_services::{
-    AppChange, Change, Control, Error, Mode, Outcome, PathId, Phase, Reply, Request, Services,
+    AppChange, Change, Command, Control, Error, Mode, Outcome, PathId, Phase, Request, Services,
     Version,
 };
 use tepui_sim::replicated::Finding;
@@ -180,7 +180,7 @@ impl AppUsers {
         if self.requests.is_empty()
             && let Some(id) = waiting
         {
-            let request = Request::Control(id, Control::Promote { force: false });
+            let request = Request::command(Command::Control(id, Control::Promote { force: false }));
             self.requests.push(cx, Label::Promotion, request);
         } else {
             self.proceed(cx);
@@ -277,7 +277,8 @@ impl AppUsers {
             Ok(Ok(reply)) => {
                 // Take the apps from the deployment, because deploying a group also affects the
                 // apps that it removes.
-                if let (Reply::Changed(changed), true) = (reply, is_step)
+                if is_step
+                    && let Some(changed) = reply.changed()
                     && let Some(open) = self.changes.open.last_mut()
                 {
                     let apps = changed.deployment.apps.iter();

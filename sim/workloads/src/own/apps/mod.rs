@@ -37,7 +37,7 @@ use tepui_core::model::{FrameworkInfo, TaskState};
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Failure;
 use tepui_services::{
-    Answer, Change, Config, Event, Output, PathId, ProbeResult, Request, Services, Task,
+    Answer, Change, Config, Event, Intent, Output, PathId, ProbeResult, Request, Services, Task,
 };
 use tepui_sim::replicated::{Cue, Finding, Process, ReplicatedLogic, Users};
 use tepui_sim::scenario::Behaviour;
@@ -185,11 +185,7 @@ impl AppUsers {
     }
 
     fn send(&mut self, cx: &mut Context<'_>, label: Label, change: Change) {
-        let request = Request::Change {
-            change,
-            force: true,
-            dry_run: false,
-        };
+        let request = Request::apply(Intent::of(change, true));
         self.requests.push(cx, label, request);
     }
 

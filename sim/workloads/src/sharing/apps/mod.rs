@@ -22,8 +22,8 @@ use tepui_core::resources::{Role, Scalar};
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Failure;
 use tepui_services::{
-    Answer, App, AppChange, Change, Config, Mode, PathId, Request, Services, UnreachableStrategy,
-    UpgradeStrategy,
+    Answer, App, AppChange, Change, Config, Intent, Mode, PathId, Request, Services,
+    UnreachableStrategy, UpgradeStrategy,
 };
 use tepui_sim::checker::{Occupancy, is_marked};
 use tepui_sim::replicated::{Process, Users};
@@ -185,11 +185,7 @@ impl Wanted {
 
 impl AppOwners {
     fn send(&mut self, cx: &mut Context<'_>, change: Change) {
-        let request = Request::Change {
-            change,
-            force: true,
-            dry_run: false,
-        };
+        let request = Request::apply(Intent::of(change, true));
         self.requests.push(cx, (), request);
     }
 

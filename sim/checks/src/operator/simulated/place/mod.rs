@@ -25,9 +25,9 @@ use tepui_core::scheduler::replicated::{Failure, RESCUED};
 use tepui_core::time::Wall;
 use tepui_services::{
     AgentReport, Answer, App, AppChange, Availability, BackupPolicy, BackupRequest, Change, Config,
-    Mode, PathId, PlaceRequest, ProcedureOrder, ProcedureRequest, RecoveryRequest, Reply, Request,
-    RestoreSource, RestoreTest, Services, UnreachableStrategy, UnusedResources, UpgradeStrategy,
-    VolumeWork,
+    Intent, Mode, PathId, PlaceRequest, ProcedureOrder, ProcedureRequest, RecoveryRequest, Reply,
+    Request, RestoreSource, RestoreTest, Services, UnreachableStrategy, UnusedResources,
+    UpgradeStrategy, VolumeWork,
 };
 use tepui_sim::replicated::{Intervention, Process, Users};
 use tepui_workload::{Container, ContainerKind, PersistentVolume, Volume, VolumeSource};
@@ -111,11 +111,7 @@ fn send(cx: &mut Context<'_>, request: Request) -> u64 {
 }
 
 fn change(change: Change) -> Request {
-    Request::Change {
-        change,
-        force: false,
-        dry_run: false,
-    }
+    Request::apply(Intent::of(change, false))
 }
 
 fn runs_all_apps(leader: &Services) -> bool {

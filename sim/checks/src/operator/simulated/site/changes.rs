@@ -11,7 +11,7 @@ use crate::operator::model::{
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tepui_core::procedure::Phase;
-use tepui_services::{Changed, DataChanges, DataFate, Error, Reply, Request};
+use tepui_services::{Changed, DataChanges, DataFate, Error, Request};
 
 const REFUSALS: &str = "site.refusals-have-a-reason";
 const RULES: &str = "site.invalid-orders-are-refused";
@@ -105,8 +105,9 @@ impl SiteOperator {
                 }
                 if let (
                     SiteOrder::Rollback(_) | SiteOrder::DestroyApp(_) | SiteOrder::Destroy,
-                    Ok(Reply::Changed(changed)),
+                    Ok(reply),
                 ) = (order, &decision.answer)
+                    && let Some(changed) = reply.changed()
                 {
                     self.check_left_behind(&changed.data, &decision.after, decision)?;
                 }
@@ -130,7 +131,7 @@ impl SiteOperator {
     ) -> Verdict {
         let expected = decision.before.expect(file);
         let preview = match (&decision.preview, expected.problem) {
-            (Some(Ok(Reply::Changed(changed))), None) => changed,
+            (Some(Ok(reply)), None) if let Some(changed) = reply.changed() => changed,
             (Some(Err(_)), Some(_)) if decision.answer.is_err() => {
                 cx.probe("site.invalid-file-refused");
                 return Ok(());
@@ -149,7 +150,7 @@ impl SiteOperator {
         let mut unconfirmed = BTreeSet::new();
         for empty in data.start_empty.iter().map(|one| &one.owner) {
             let is_ordered = matches!(&decision.request,
-                Request::StartingEmpty { volumes, .. } if volumes.contains(empty));
+                Request::Apply { intent, .. } if intent.start_empty.contains(empty));
             let is_about_named = leaves_named || empty.is_named_volume();
             if !data.left_behind.is_empty() && is_about_named && !is_ordered {
                 unconfirmed.insert(empty.clone());
@@ -165,8 +166,9 @@ impl SiteOperator {
                 format!("{unconfirmed:?} start empty without an order"),
             )),
             // A conversion that is being undone may end between the two requests.
-            Ok(Reply::Changed(changed))
-                if changed.data != *data
+            Ok(reply)
+                if let Some(changed) = reply.changed()
+                    && changed.data != *data
                     && !decision.operations.iter().any(|one| one.is_unsettled) =>
             {
                 Err((PREVIEWS, format!("{data:?} has become {:?}", changed.data)))

@@ -14,14 +14,15 @@ use crate::operator::model::{
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_core::access::{self, Bytes, HostId, Rights};
+use tepui_core::access::{self, Bytes, HostId};
 use tepui_core::ids::{MasterId, TaskId};
 use tepui_core::message::operator::Request as MasterRequest;
 use tepui_core::procedure::{ProcedureId, Start};
 use tepui_core::time::Wall;
 use tepui_services::{
-    AgentReport, BackupRequest, Change, ConvertedVolume, DeploymentId, Mode, ProcedureOrder,
-    ProcedureRequest, Request, RestoreSource, Selection, UnusedResources, VolumeWork,
+    AgentReport, BackupRequest, Change, ConvertedVolume, DeploymentId, Intent, Mode,
+    ProcedureOrder, ProcedureRequest, Request, RestoreSource, Selection, UnusedResources,
+    VolumeWork,
 };
 use tepui_sim::replicated::Intervention;
 
@@ -30,11 +31,7 @@ pub(super) const AUTHOR: &str = "ann";
 const LONG_WAIT: Duration = Duration::from_secs(70);
 
 fn forced(change: Change) -> Request {
-    Request::Change {
-        change,
-        force: true,
-        dry_run: false,
-    }
+    Request::apply(Intent::of(change, true))
 }
 
 fn deployment(file: &SiteFile, force: bool, start_empty: bool) -> Request {
@@ -43,23 +40,16 @@ fn deployment(file: &SiteFile, force: bool, start_empty: bool) -> Request {
         mode: Mode::Put,
     };
     if !start_empty {
-        return Request::Change {
-            change,
-            force,
-            dry_run: false,
-        };
+        return Request::apply(Intent::of(change, force));
     }
     // The order must not extend to the last volume.
     let named = VOLUME_NAMES[..VOLUME_NAMES.len() - 1].iter();
     let named = named.map(|name| Owner::Volume(String::from(*name)));
     let owners = named.chain(file.apps.keys().cloned().map(Owner::App));
-    Request::StartingEmpty {
-        change,
-        force,
-        dry_run: false,
-        rights: Arc::new(Rights::all()),
-        volumes: owners.map(|owner| id_of(&owner)).collect(),
-    }
+    Request::apply(Intent {
+        start_empty: owners.map(|owner| id_of(&owner)).collect(),
+        ..Intent::of(change, force)
+    })
 }
 
 fn site_request(order: &SiteOrder) -> Request {

@@ -73,7 +73,7 @@ pub(crate) struct Watched {
 fn dry_run_of(request: &Request) -> Option<Request> {
     let mut copy = request.clone();
     match &mut copy {
-        Request::Change { dry_run, .. } | Request::StartingEmpty { dry_run, .. } => *dry_run = true,
+        Request::Apply { intent, .. } => return Some(Request::plan(intent.clone())),
         Request::Procedures(ProcedureRequest::Start(order)) => Arc::make_mut(order).dry_run = true,
         _ => return None,
     }

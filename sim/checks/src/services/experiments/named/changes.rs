@@ -8,9 +8,8 @@ use super::{deploy, group, is_defined, key_of, mounting, refuse, runs_on, shop, 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_core::access::Rights;
 use tepui_services::{
-    Access, App, BackupPolicy, Change, DataFate, DeletionCause, GroupVolume, PathId, Reply,
+    Access, App, BackupPolicy, Change, DataFate, DeletionCause, GroupVolume, Intent, PathId,
     Request, VolumeBackup, VolumeLimits,
 };
 
@@ -26,12 +25,12 @@ pub(in super::super) const ALL: &[Experiment] = &[
 /// A forced change, with the order that the named volumes `names` may start empty.
 fn starting_empty(change: Change, names: &[&str], dry_run: bool) -> Request {
     let volumes = names.iter().filter_map(|name| PathId::of_volume_name(name));
-    Request::StartingEmpty {
-        change,
-        force: true,
-        dry_run,
-        rights: Arc::new(Rights::all()),
-        volumes: volumes.collect(),
+    let mut intent = Intent::of(change, true);
+    intent.start_empty = volumes.collect();
+    if dry_run {
+        Request::plan(intent)
+    } else {
+        Request::apply(intent)
     }
 }
 
@@ -64,7 +63,8 @@ fn a_name_means_the_nearest_volume(bench: &mut Bench) -> Checked {
 /// Asserts which owners in `/shop` a change leaves behind and starts empty, and that it is refused
 /// if it does both with a named volume.
 fn preview(bench: &mut Bench, change: Change, left: &[(&str, DataFate)], empty: &str) -> Checked {
-    let Reply::Changed(changed) = bench.order(starting_empty(change.clone(), &[], true))? else {
+    let reply = bench.order(starting_empty(change.clone(), &[], true))?;
+    let Some(changed) = reply.changed() else {
         return Err("a preview describes its change".into());
     };
     let name = |owner: &PathId| owner.shown().replace("/shop/", "");
@@ -230,8 +230,15 @@ fn unused_volumes_return(bench: &mut Bench) -> Checked {
     let first = deploy(bench, shop(&["data"], &[&db]))?.deployment.version;
     let key = key_of(bench, "/shop/data")?;
     let removal = bench.pick(&[shop(&[], &[]), Change::DeleteGroup(path("/shop"))]);
-    let version = deploy(bench, removal)?.deployment.version;
-    bench.order(Request::WipeRemoved(version))?;
+    let wipe = matches!(removal, Change::DeleteGroup(_));
+    bench.order(Request::apply(Intent {
+        wipe,
+        ..Intent::of(removal, true)
+    }))?;
+    bench.maybe_fail_over()?;
+    bench.within(2 * MINUTE, "the removal ends", |b| {
+        b.services.deployments().is_empty()
+    })?;
     let hungry = bench.database("/hungry", 1, 950);
     bench.put(&hungry)?;
     bench.wait(MINUTE)?;
