@@ -34,6 +34,8 @@ pub enum Denial {
     Secret(PathId, String),
     /// To choose, in this app, the certificate of a host name that another team's app serves.
     Certificate(PathId, String),
+    /// To make a [`super::SetupChange`].
+    Setup,
 }
 
 impl PathId {
@@ -65,6 +67,7 @@ impl Denial {
             Denial::Kill(_) => Action::KillTasks,
             Denial::ManageData(_) | Denial::Data(..) => Action::ManageData,
             Denial::Secret(..) => Action::RunTasks,
+            Denial::Setup => Action::Administer,
             Denial::Update(_)
             | Denial::UpdateGroup(_)
             | Denial::Hidden(_)
@@ -88,7 +91,7 @@ impl Denial {
             | Denial::Certificate(id, _) => id.guarded_name(),
             Denial::UpdateGroup(id) => id.guarded_members().into(),
             Denial::Volume(name) => name.into(),
-            Denial::Roles => "/".into(),
+            Denial::Roles | Denial::Setup => "/".into(),
         }
     }
 }
@@ -124,6 +127,7 @@ impl fmt::Display for Denial {
                  there",
                 id.shown()
             ),
+            Denial::Setup => f.write_str("change the cluster's setup: that needs an administrator"),
             Denial::Roles => {
                 f.write_str("choose roles: that needs the permission to change all apps")
             }

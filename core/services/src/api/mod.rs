@@ -16,6 +16,7 @@ mod probe;
 mod procedure;
 mod request;
 mod routing;
+mod setup;
 mod step;
 mod task;
 mod transfer;
@@ -59,6 +60,7 @@ pub use routing::{
     ACME_SECRET_PREFIX, Acme, BalancerReport, CertificateOrder, NetworkHost, OrderStep, Route,
     RoutingAlert, RoutingAlertKind, RoutingRequest, ServedCertificate, Validity,
 };
+pub use setup::{NetworkChange, SetupChange, SetupEffect};
 pub use step::{StepOutcome, StepRun};
 pub use task::{Health, KillCause, Task, Tasks};
 pub use transfer::{ExchangedVolume, Transfer, TransferStep, VolumeSet};

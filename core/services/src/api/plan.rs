@@ -1,6 +1,8 @@
 //! What a user wants, and what the scheduler would do about it.
 
-use super::{Change, Changed, Control, DeploymentId, Error, Reply, Request};
+use super::{
+    Change, Changed, Control, DeploymentId, Error, Reply, Request, SetupChange, SetupEffect,
+};
 use crate::definition::{PathId, Version};
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -49,6 +51,8 @@ pub enum Command {
     ResetDelay(PathId),
     /// Changes volumes or backups. Only a recovery defines something: the app of its volumes.
     Volumes(super::VolumeChange),
+    /// Changes the cluster network, a load balancer, the ACME account or the place for backups.
+    Setup(SetupChange),
 }
 
 /// When changes may cancel the deployments that lock their apps. A rollback always may.
@@ -203,6 +207,8 @@ pub enum Effect {
     ResetDelay(PathId),
     /// An effect of [`Command::Volumes`], which has no other kind.
     Volume(Box<super::VolumeEffect>),
+    /// The only effect of a [`Command::Setup`].
+    Setup(SetupEffect),
 }
 
 /// How many tasks an app has during a rolling update.

@@ -32,6 +32,18 @@ fn may_release_routes(app: &AppDifference) -> bool {
 }
 
 impl Routing {
+    /// Fails if an administrator's request has invalid settings, or conflicts with the apps.
+    pub fn check_request(&self, request: &RoutingRequest) -> Result<(), Error> {
+        match request {
+            RoutingRequest::SetNetwork(settings) => self.network.check_settings(*settings),
+            RoutingRequest::SetBalancer(host, Some(balancer)) => {
+                self.ingress.check_balancer(host, balancer)
+            }
+            RoutingRequest::RetryOrder(domain) => self.ingress.check_retry(domain),
+            _ => Ok(()),
+        }
+    }
+
     pub(super) fn handle_request(
         &mut self,
         request: RoutingRequest,

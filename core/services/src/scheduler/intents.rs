@@ -154,6 +154,7 @@ impl Services {
             }
             Command::ResetDelay(id) => (vec![Effect::ResetDelay(id.clone())], None),
             Command::Volumes(change) => return self.plan_volumes(change, force, rights, now),
+            Command::Setup(change) => (vec![Effect::Setup(self.plan_setup(change, now)?)], None),
         };
         Ok(Plan {
             basis: Basis::of(&(deployment, &effects)),
@@ -174,6 +175,7 @@ impl Services {
             }
             Command::Cancel(id) => self.ask_deployments(deployments::Request::Cancel(id), turn),
             Command::ResetDelay(id) if self.stored_app(&id).is_none() => Err(Error::NoApp(id)),
+            Command::Setup(change) => self.apply_setup(&change, turn),
             Command::ResetDelay(id) => {
                 self.touch_service(&id, turn, Service::reset_delay);
                 Ok(())

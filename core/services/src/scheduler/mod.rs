@@ -33,6 +33,7 @@ mod requests;
 mod roles;
 mod routing;
 mod secrets;
+mod setup;
 mod steps;
 mod volume_changes;
 mod volumes;

@@ -64,6 +64,10 @@ impl Services {
                 self.permit_deployment(id, rights)
             }
             Some(Command::ResetDelay(id)) => require(rights, Denial::Kill(id.clone())),
+            Some(Command::Setup(_)) if rights.allows(Action::Administer, &Object::CLUSTER) => {
+                Ok(())
+            }
+            Some(Command::Setup(_)) => Err(Error::Denied(Denial::Setup)),
         }
     }
 

@@ -151,6 +151,14 @@ fn volume_error(message: String) -> Error {
     Error::invalid("/volumes", message)
 }
 
+pub(crate) fn no_backup_place() -> Error {
+    volume_error("There is no place for backups: run `tepui backups enable`.".into())
+}
+
+pub(crate) fn no_recovery() -> Error {
+    volume_error("No volumes wait to be restored.".into())
+}
+
 /// Returns `start + time`, saturating on overflow.
 fn after(start: Wall, time: Duration) -> Wall {
     let millis = i64::try_from(time.as_millis()).unwrap_or(i64::MAX);

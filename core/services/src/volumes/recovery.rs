@@ -116,7 +116,7 @@ impl Volumes {
     /// Handles [`crate::RecoveryRequest::Continue`].
     pub fn continue_recovery(&mut self, turn: &mut Turn<'_>) -> Result<(), Error> {
         let Some(recovery) = &mut self.recovery else {
-            return Err(volume_error("No volumes wait to be restored.".into()));
+            return Err(super::no_recovery());
         };
         recovery.record.hosts = 0;
         for attempts in recovery.attempts.values_mut() {

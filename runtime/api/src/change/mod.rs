@@ -13,6 +13,7 @@ mod plan;
 mod published;
 mod rollout;
 mod separation;
+pub mod setup;
 #[cfg(test)]
 mod tests;
 mod volumes;
@@ -237,6 +238,30 @@ pub enum Change {
     RetrySubmission { submission: String },
     /// Start the members of a submission that are held after a restore of the masters.
     ReleaseSubmission { submission: String },
+    /// Enable the cluster network, or change its settings. Omitted settings keep their values.
+    EnableNetwork(setup::NetworkSettings),
+    /// Disable the cluster network. This is refused while an app uses it.
+    DisableNetwork {},
+    /// Free the subnet of the host with this name, address or subnet.
+    ForgetHost { host: String },
+    /// Run a load balancer on a host, or replace all its settings.
+    AddBalancer(setup::BalancerSettings),
+    /// Stop the load balancer on the host with this name or id.
+    RemoveBalancer { host: String },
+    /// Create an account at a CA, from which published domains get their certificates.
+    EnableAcme(setup::AcmeSettings),
+    /// Stop ordering and renewing certificates.
+    DisableAcme {},
+    /// Order a domain's certificate now, instead of after the backoff.
+    RetryCertificate { domain: String },
+    /// Send backups to a place outside the cluster, or change its credentials.
+    EnableBackups(setup::PlaceSettings),
+    /// Send backups to other hosts again, and delete the credentials.
+    DisableBackups {},
+    /// Request a backup of the cluster's state.
+    SaveState {},
+    /// After a restore of the cluster, restore the volumes without waiting for further hosts.
+    ContinueRestore {},
     /// Deploy up to 1,000 definitions in one step: all of them, or none. They are either apps, pods
     /// and groups, whose instances start in this order, or jobs.
     All { changes: Vec<Change> },
@@ -352,7 +377,7 @@ impl Change {
     #[must_use]
     pub fn api(&self) -> Api {
         match self.verb() {
-            Verb::UpdateApps | Verb::ManageData => Api::Marathon,
+            Verb::UpdateApps | Verb::ManageData | Verb::Administer => Api::Marathon,
             _ => Api::Chronos,
         }
     }
@@ -399,6 +424,7 @@ impl Change {
             | Change::Enable { .. }
             | Change::DeleteJob { .. } => Verb::UpdateJobs,
             _ if self.starts_operation() => Verb::ManageData,
+            _ if words::routing::takes(self) => Verb::Administer,
             _ => Verb::UpdateApps,
         }
     }
@@ -417,6 +443,7 @@ impl Change {
             Change::CancelSubmission { .. }
             | Change::RetrySubmission { .. }
             | Change::ReleaseSubmission { .. } => Object::All,
+            _ if words::routing::takes(self) => Object::All,
             _ if self.is_of_named_volume() => named_volumes::object(self.name()),
             _ if self.api() == Api::Marathon => Object::App(absolute(self.name())),
             _ => Object::Job(self.name().to_string()),
@@ -460,6 +487,18 @@ impl Change {
             | Change::Release { job }
             | Change::DeleteJob { job } => job,
             Change::All { changes } => changes.first().map_or("", Change::name),
+            Change::EnableNetwork(_)
+            | Change::DisableNetwork {}
+            | Change::ForgetHost { .. }
+            | Change::AddBalancer(_)
+            | Change::RemoveBalancer { .. }
+            | Change::EnableAcme(_)
+            | Change::DisableAcme {}
+            | Change::RetryCertificate { .. }
+            | Change::EnableBackups(_)
+            | Change::DisableBackups {}
+            | Change::SaveState {}
+            | Change::ContinueRestore {} => "the cluster",
         }
     }
 
@@ -471,6 +510,7 @@ impl Change {
         let name = self.name();
         match (self, self.api()) {
             (Change::All { .. }, _) => of.link(&[list], &[]),
+            _ if words::routing::takes(self) => of.link(&[list], &[]),
             (Change::Rollback { .. } | Change::Cancel { .. }, _) => of.link(&["deployments"], &[]),
             (
                 Change::BackUp {

@@ -16,6 +16,7 @@ mod map;
 pub mod operations;
 mod route;
 pub mod sandboxes;
+mod setup;
 pub mod tasks;
 #[cfg(test)]
 mod tests;
@@ -32,6 +33,8 @@ use crate::model::{Event, Window};
 use crate::openapi;
 use crate::reserve::Risks;
 use crate::rights::Verb;
+use crate::schedulers::Domains;
+use crate::schedulers::network::{Account, BackupPlace, Balancers, Network};
 use crate::schedulers::queue::{Queue, SubmissionDetail};
 use crate::schedulers::{Calendar, Deployment, Graph, GroupDetail, JobDetail, Rows};
 use crate::terminal::Size;
@@ -198,6 +201,17 @@ routes! {
     /// Lists the deployments in progress.
     list_deployments = Get "deployments" [framework, id]:
         ViewApps on All => apps::deployments -> Rows<Deployment>;
+    /// The cluster network's settings, hosts, apps and problems.
+    get_network = Get "network" [framework]: ViewApps on All => setup::network -> Network;
+    /// Lists the load balancers. Requires the permission on all apps.
+    list_balancers = Get "balancers" [framework]: ViewApps on All => setup::balancers -> Balancers;
+    /// Lists what apps publish, with the state of the certificates.
+    list_domains = Get "domains" [framework]: ViewApps on All => setup::domains -> Domains;
+    /// The account at the ACME CA.
+    get_acme = Get "acme" [framework]: ViewApps on All => setup::acme -> Account;
+    /// The place for backups outside the cluster. Requires the permission on all apps.
+    get_backup_place = Get "backup-place" [framework]:
+        ViewApps on All => setup::backup_place -> BackupPlace;
     /// Lists jobs, or their definitions.
     list_jobs = Get "jobs" [framework, q, status, offset, limit, definitions]:
         ViewJobs on All => jobs::list -> JobList;

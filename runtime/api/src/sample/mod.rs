@@ -11,6 +11,7 @@ mod protocol;
 mod queue;
 mod random;
 mod schedulers;
+mod setup;
 mod tasks;
 
 pub use apps::edit_app;

@@ -16,6 +16,7 @@ const PARTS: &[fn(&Call) -> Option<Reply>] = &[
     // One line for each noun.
     super::apps::reply,
     super::jobs::reply,
+    super::setup::reply,
 ];
 
 /// Responds as a scheduler with the apps `/shop/web` and `/shop/search` (which is being deployed),

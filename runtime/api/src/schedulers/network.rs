@@ -1,12 +1,36 @@
-//! What the scheduler of apps reports under `/v2/network`, `/v2/balancers` and `/v2/acme`.
+//! The questions about the cluster network, load balancers, domains, ACME and the place for
+//! backups, and their answers.
 
+use super::Domains;
+use super::protocol::Question;
 use super::report::report;
+use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 
+macro_rules! questions {
+    ($($question:ident = $name:literal -> $answer:ty;)+) => {$(
+        #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+        pub struct $question;
+
+        impl Question for $question {
+            const NAME: &'static str = $name;
+            type Answer = $answer;
+        }
+    )+};
+}
+
+questions! {
+    ShowNetwork = "network" -> Network;
+    ListBalancers = "balancers" -> Balancers;
+    ListDomains = "domains" -> Domains;
+    ShowAcme = "acme" -> Account;
+    ShowBackupPlace = "backup-place" -> BackupPlace;
+}
+
 report! {
-    /// The response to `GET /v2/network`.
-    /// The scheduler's description of the network.
+    /// The cluster network, with the apps that the caller may see.
     #[derive(Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct Network {
         pub enabled: bool => "enabled",
@@ -24,6 +48,8 @@ report! {
 report! {
     /// A host of the cluster network.
     #[derive(Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
+    #[cfg_attr(test, schemars(rename = "NetworkHost"))]
     #[serde(default)]
     pub struct Host {
         pub name: String => "name",
@@ -39,6 +65,8 @@ report! {
 report! {
     /// An app on the cluster network.
     #[derive(Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
+    #[cfg_attr(test, schemars(rename = "NetworkApp"))]
     #[serde(default)]
     pub struct App {
         pub id: String => "id",
@@ -74,9 +102,9 @@ impl Network {
 }
 
 report! {
-    /// The response to `GET /v2/balancers`.
-    /// The scheduler's response to `GET /v2/balancers`.
-    #[derive(Debug, Default, Deserialize)]
+    /// The running load balancers, and the hosts that must run one.
+    #[derive(Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct Balancers {
         pub balancers: Vec<Registered> => "balancers",
@@ -86,7 +114,9 @@ report! {
 
 report! {
     /// A running `tepui haproxy`.
-    #[derive(Debug, Default, Deserialize)]
+    #[derive(Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
+    #[cfg_attr(test, schemars(rename = "RunningBalancer"))]
     #[serde(default)]
     pub struct Registered {
         /// The host's name, a slash, and what distinguishes the load balancers on one host.
@@ -94,7 +124,7 @@ report! {
         /// What is no problem but worth knowing, such as the features that an old HAProxy lacks.
         #[serde(default)]
         pub notes: Vec<String> => "notes" if any,
-        #[serde(skip)]
+        /// How many kills wait until it has stopped routing to their tasks.
         pub unconfirmed_tasks: usize => "unconfirmedTasks",
     }
 }
@@ -102,6 +132,8 @@ report! {
 report! {
     /// A host on which the agent runs a load balancer.
     #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
+    #[cfg_attr(test, schemars(rename = "BalancerHost"))]
     #[serde(default)]
     pub struct MarkedHost {
         pub name: String => "name",
@@ -123,8 +155,8 @@ impl Registered {
 
 impl Balancers {
     #[must_use]
-    pub fn is_registered(&self, host: &MarkedHost) -> bool {
-        self.balancers.iter().any(|one| one.host() == host.name)
+    pub fn is_registered(&self, host: &str) -> bool {
+        self.balancers.iter().any(|one| one.host() == host)
     }
 }
 
@@ -144,16 +176,13 @@ impl MarkedHost {
             Some(ip) => ip,
         }
     }
-
-    #[must_use]
-    pub fn is_same_host(&self, other: &MarkedHost) -> bool {
-        self.host_id == other.host_id && (self.host_id.is_some() || self.agent_id == other.agent_id)
-    }
 }
 
 report! {
-    /// The response to `GET /v2/acme`.
+    /// The account at the CA from which domains get their certificates.
     #[derive(Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
+    #[cfg_attr(test, schemars(rename = "AcmeAccount"))]
     #[serde(default)]
     pub struct Account {
         pub enabled: bool => "enabled",
@@ -179,5 +208,43 @@ impl Account {
             text += " The self-check is skipped.";
         }
         text + " `tepui domains` shows the certificates."
+    }
+}
+
+report! {
+    /// The place for backups outside the cluster.
+    #[derive(Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
+    #[serde(default)]
+    pub struct BackupPlace {
+        /// `None` if backups go to other hosts.
+        pub url: Option<String> => "url",
+        pub state_saved_at: Option<Moment> => "stateSavedAt",
+        /// Whether a requested backup of the state is waiting or running.
+        pub saving: bool => "saving",
+        /// Set in a trial cluster.
+        pub read_only: bool => "readOnly",
+        /// Why the last attempt to save the state failed.
+        pub failure: Option<String> => "failure",
+        /// The apps and named volumes that have data, but no `backup` schedule.
+        pub unscheduled: Vec<String> => "unscheduled",
+        /// After a restore of the cluster: how many more agents must join before its volumes are
+        /// restored.
+        pub missing_hosts: u32 => "missingHosts",
+        /// The volumes that are not restored yet.
+        pub restoring: Vec<PendingRestore> => "restoring",
+    }
+}
+
+report! {
+    /// A volume of a restored cluster that does not have its data yet.
+    #[derive(Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
+    #[serde(default)]
+    pub struct PendingRestore {
+        /// The app, or the name of the named volume.
+        pub name: String => "name",
+        /// Why the last attempt failed.
+        pub failure: Option<String> => "failure",
     }
 }

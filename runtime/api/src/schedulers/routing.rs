@@ -1,8 +1,7 @@
-//! How traffic reaches apps: their names on the cluster network, their URLs, and the scheduler's
-//! alerts about both.
+//! What apps publish, and the scheduler's alerts about routes, certificates and the network.
 
 use super::report::report;
-use super::{Api, AppDetail, AppsWithAlerts, Call, Connection, Stop, counted};
+use super::{Api, AppsWithAlerts, counted};
 use crate::faults::{Fault, Severity};
 use crate::link;
 use crate::query::start;
@@ -10,7 +9,6 @@ use crate::text::shortened;
 use crate::time::Moment;
 use crate::view::Overview;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 /// The ids of the faults for the scheduler's [`RoutingAlert`]s.
 pub const NETWORK_PROBLEM: &str = "network_problem";
@@ -22,9 +20,6 @@ const LISTED: usize = 5;
 
 /// The maximum length of an alert in bytes. It is high because the fix comes last.
 const TEXT_BYTES_MAX: usize = 1_500;
-
-/// The maximum number of URLs in an app's detail view.
-const URLS_MAX: usize = 20;
 
 /// The fragment of an app's page that shows its alerts.
 const ANCHOR: &str = "#traffic";
@@ -62,8 +57,9 @@ pub enum RoutingAlertKind {
 }
 
 report! {
-    /// One entry of an app's `publish`, as the scheduler lists it in `/v2/domains`.
+    /// One entry of an app's `publish`.
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct Published {
         /// The domain followed by the path, or a text such as `port 5432`.
@@ -93,6 +89,7 @@ report! {
 report! {
     /// The state of a domain's certificate.
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct Certificate {
         pub from: Option<Moment> => "from",
@@ -105,8 +102,9 @@ report! {
 }
 
 report! {
-    /// The scheduler's response to `GET /v2/domains`.
-    #[derive(Clone, Debug, Deserialize)]
+    /// What the apps publish, as far as the caller may see them.
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     pub struct Domains {
         pub domains: Vec<Published> => "domains",
     }
@@ -141,45 +139,6 @@ impl Published {
             (None, None) => format!("http://{}", self.address),
         }
     }
-}
-
-/// Whether a definition puts its app on the cluster network.
-pub(crate) fn is_on_network(definition: &Value) -> bool {
-    let network = &definition["networks"][0];
-    network["mode"] == "container" && network["name"].is_null()
-}
-
-/// The app's full DNS name, if its definition puts it on the cluster network.
-pub(crate) fn network_name(id: &str, definition: &Value) -> Option<String> {
-    if !is_on_network(definition) {
-        return None;
-    }
-    let parts: Vec<&str> = id.rsplit('/').filter(|part| !part.is_empty()).collect();
-    Some(parts.join("."))
-}
-
-/// Fills in the URLs of an app that has `publish`.
-pub(crate) fn add_urls(to: &mut Connection<'_>, view: &mut AppDetail) -> Result<(), Stop> {
-    if view.definition["publish"].is_null() {
-        return Ok(());
-    }
-    let [reply] = to.ask([Call::get("/v2/domains".to_string())])?;
-    // The rest of the app's page is useful without its URLs.
-    let Ok(Domains { domains }) = reply.read() else {
-        return Ok(());
-    };
-    let own = domains
-        .iter()
-        .filter(|one| one.app == view.app.id && one.served);
-    view.urls = own.take(URLS_MAX).map(Published::url).collect();
-    Ok(())
-}
-
-/// The number of registered load balancers. `None` if the scheduler does not tell the caller.
-pub(crate) fn count_balancers(to: &mut Connection<'_>) -> Result<Option<usize>, Stop> {
-    let [reply] = to.ask([Call::get("/v2/balancers".to_string())])?;
-    let listed = reply.read::<super::network::Balancers>().ok();
-    Ok(listed.map(|listed| listed.balancers.len()))
 }
 
 impl AppsWithAlerts {
@@ -272,13 +231,5 @@ mod tests {
         assert!(certificate.text.starts_with("App /shop/web: It fails."));
         assert!(certificate.text.ends_with("retry a.example`"));
         assert_eq!(certificate.command, ["apps", "/shop/web"]);
-    }
-
-    #[test]
-    fn only_an_app_on_the_cluster_network_has_a_name() {
-        let name = |network| network_name("/shop/eu/db", &json!({ "networks": [network] }));
-        assert_eq!(name(json!({ "mode": "container" })).unwrap(), "db.eu.shop");
-        assert_eq!(name(json!({ "mode": "container", "name": "cni" })), None);
-        assert_eq!(name(json!({ "mode": "host" })), None);
     }
 }

@@ -220,42 +220,6 @@ report! {
     }
 }
 
-report! {
-    /// The response to `GET /v2/backup-place`.
-    #[derive(Debug, Default, Serialize, Deserialize)]
-    #[serde(default)]
-    pub struct BackupPlace {
-        /// `None` if backups go to other hosts.
-        pub url: Option<String> => "url",
-        pub state_saved_at: Option<Moment> => "stateSavedAt",
-        /// Whether a requested backup of the state is waiting or running.
-        pub saving: bool => "saving",
-        /// Set in a trial cluster.
-        pub read_only: bool => "readOnly",
-        /// Why the last attempt to save the state failed.
-        pub failure: Option<String> => "failure",
-        /// The apps and named volumes that have data, but no `backup` schedule.
-        pub unscheduled: Vec<String> => "unscheduled",
-        /// After a restore of the cluster: how many more agents must join before its volumes are
-        /// restored.
-        pub missing_hosts: u32 => "missingHosts",
-        /// The volumes that are not restored yet.
-        pub restoring: Vec<PendingRestore> => "restoring",
-    }
-}
-
-report! {
-    /// A volume of a restored cluster that does not have its data yet.
-    #[derive(Debug, Default, Serialize, Deserialize)]
-    #[serde(default)]
-    pub struct PendingRestore {
-        /// The app, or the name of the named volume.
-        pub name: String => "name",
-        /// Why the last attempt failed.
-        pub failure: Option<String> => "failure",
-    }
-}
-
 /// The response to `GET /v2/backups`.
 #[derive(Debug, Default, Deserialize)]
 pub struct Backups {

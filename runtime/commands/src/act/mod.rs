@@ -14,6 +14,7 @@ pub mod routing;
 pub mod schedulers;
 pub mod secrets;
 mod service;
+mod setup;
 mod steps;
 pub mod volumes;
 

@@ -180,6 +180,15 @@ impl Ingress {
         Ok(())
     }
 
+    /// Fails unless the domain gets its certificate from the CA.
+    pub fn check_retry(&self, domain: &str) -> Result<(), Error> {
+        if self.domains.tls(domain) != Tls::Automatic {
+            let message = format!("No app publishes {domain:.300} with an automatic certificate.");
+            return Err(Error::invalid("/domain", message));
+        }
+        Ok(())
+    }
+
     /// Lets the next order start at once. The count of failures stays, so the backoff continues to
     /// grow if that order fails too.
     pub fn retry_order(
@@ -188,10 +197,7 @@ impl Ingress {
         now: Wall,
         writes: &mut Writes,
     ) -> Result<(), Error> {
-        if self.domains.tls(domain) != Tls::Automatic {
-            let message = format!("No app publishes {domain} with an automatic certificate.");
-            return Err(Error::invalid("/domain", message));
-        }
+        self.check_retry(domain)?;
         let mut order = self.orders.get(domain).cloned().unwrap_or_default();
         // The record of an unpublished domain expires relative to this time.
         order.not_before = order.not_before.min(now);

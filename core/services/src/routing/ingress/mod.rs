@@ -170,6 +170,17 @@ impl Ingress {
         self.store_host_services(writes);
     }
 
+    /// Fails if the host cannot be marked as a load balancer with these settings.
+    pub fn check_balancer(&self, host: &HostRef, balancer: &BalancerHost) -> Result<(), Error> {
+        validate(balancer)?;
+        let all = &self.host_services.balancers;
+        if all.len() >= BALANCER_HOSTS_MAX && !all.contains_key(host) {
+            let message = format!("At most {BALANCER_HOSTS_MAX} hosts can be load balancers.");
+            return Err(Error::invalid("/host", message));
+        }
+        Ok(())
+    }
+
     /// Marks a host as a load balancer, or removes the mark.
     pub fn set_balancer(
         &mut self,
@@ -178,13 +189,11 @@ impl Ingress {
         now: Time,
         writes: &mut Writes,
     ) -> Result<(), Error> {
+        if let Some(balancer) = &balancer {
+            self.check_balancer(&host, balancer)?;
+        }
         let all = &mut self.host_services.balancers;
         if let Some(mut balancer) = balancer {
-            validate(&balancer)?;
-            if all.len() >= BALANCER_HOSTS_MAX && !all.contains_key(&host) {
-                let message = format!("At most {BALANCER_HOSTS_MAX} hosts can be load balancers.");
-                return Err(Error::invalid("/host", message));
-            }
             balancer.hostname = plain_text(&balancer.hostname);
             all.insert(host.clone(), balancer);
             self.contacts.insert(host, (now, None));

@@ -118,21 +118,32 @@ impl ClusterNetwork {
         self.addresses.contains_key(id)
     }
 
-    /// Enables, reconfigures or disables the network. Disabling it, or changing its subnet, is
-    /// refused while an app uses it.
-    pub fn configure(&mut self, new: Option<Settings>, writes: &mut Writes) -> Result<(), Error> {
+    fn changes_subnet(&self, new: Option<Settings>) -> bool {
+        self.settings().map(|settings| settings.subnet) != new.map(|settings| settings.subnet)
+    }
+
+    /// Refuses invalid settings, and disabling the network or changing its subnet while an app uses
+    /// it.
+    pub fn check_settings(&self, new: Option<Settings>) -> Result<(), Error> {
         if let Some(Err(error)) = new.as_ref().map(Settings::validate) {
             return Err(Error::invalid("/", error.to_string()));
         }
-        let subnet = self.settings().map(|settings| settings.subnet);
-        if subnet != new.map(|settings| settings.subnet) {
-            if let Some(id) = self.apps().next() {
-                let message = format!(
-                    "The network's addresses are in use, for example by {id}. Delete the apps on \
-                     the cluster network, or move them to another network, and try again."
-                );
-                return Err(Error::invalid("/subnet", message));
-            }
+        if self.changes_subnet(new)
+            && let Some(id) = self.apps().next()
+        {
+            let message = format!(
+                "The network's addresses are in use, for example by {id}. Delete the apps on the \
+                 cluster network, or move them to another network, and try again."
+            );
+            return Err(Error::invalid("/subnet", message));
+        }
+        Ok(())
+    }
+
+    /// Enables, reconfigures or disables the network.
+    pub fn configure(&mut self, new: Option<Settings>, writes: &mut Writes) -> Result<(), Error> {
+        self.check_settings(new)?;
+        if self.changes_subnet(new) {
             while let Some((&subnet, _)) = self.members.first_key_value() {
                 self.remove_member(subnet, writes);
             }

@@ -3,7 +3,7 @@
 //! Saving the state also checks that no other cluster has taken the place over. So backups are
 //! deleted there only shortly after a save.
 
-use super::super::volume_error;
+use super::super::no_backup_place;
 use super::repositories::Repositories;
 use super::{Apps, Backups, Turn, Volumes};
 use crate::Writes;
@@ -194,8 +194,7 @@ impl Backups {
             PlaceRequest::Set(url) => self.set_place(url, turn),
             PlaceRequest::SaveState => {
                 let Some(place) = &mut self.place else {
-                    let message = "There is no place for backups: run `tepui backups enable`.";
-                    return Err(volume_error(message.into()));
+                    return Err(no_backup_place());
                 };
                 // A save in progress may have read the state before the request.
                 place.due = Time::ZERO;

@@ -7,7 +7,7 @@ use crate::session::Session;
 use crate::table::{Cell, Head, Table};
 use crate::text::{Tone, bytes, counted, json_line};
 use std::collections::BTreeMap;
-use tepui_api::schedulers::storage::BackupPlace;
+use tepui_api::schedulers::network::BackupPlace;
 use tepui_api::time::{Moment, span};
 use tepui_security::api::some_of;
 
@@ -80,7 +80,6 @@ fn rows(place: &BackupPlace, backups: &[Backup], now: Moment) -> Vec<[String; 4]
 
 pub(super) fn write(
     session: &mut Session<'_, '_>,
-    service: &mut Service,
     place: &BackupPlace,
     as_json: bool,
 ) -> Result<(), Failure> {
@@ -94,6 +93,7 @@ pub(super) fn write(
              names a place outside."
         ));
     };
+    let service = &mut Service::named(session, None)?;
     let all = Backups::read(session, service)?.merged();
     let mut lines = recovery(place);
     lines.push(match place.read_only {

@@ -1,21 +1,30 @@
 //! `tepui acme`: the CA from which published domains get their certificates.
 
-use super::{consents_to_addition, preview, write_json};
+use super::write_json;
 use crate::act::Consent;
-use crate::act::service::{Service, consents, done};
+use crate::act::schedulers::flow::rejected;
+use crate::act::setup;
+use crate::act::steps::done;
 use crate::contexts::To;
 use crate::failure::{Failure, code};
-use crate::session::Session;
+use crate::session::{API, Session, refused};
 use crate::text::plain;
+use crate::world::Request;
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
+use serde_json::json;
+use std::io::Read;
 use std::path::{Path, PathBuf};
+use tepui_api::change::Change;
+use tepui_api::change::setup::AcmeSettings;
+use tepui_api::error::ErrorBody;
+use tepui_api::routes::change::{ChangeOptions, ChangeRequest};
 use tepui_api::schedulers::network::Account;
-
-const PATH: &str = "/v2/acme";
 
 /// The maximum size of `--ca_file`.
 const CA_FILE_BYTES_MAX: u64 = 256 << 10;
+
+/// The maximum size of an error response that is read.
+const REFUSAL_BYTES_MAX: u64 = 1 << 20;
 
 /// Flags of `tepui acme`.
 #[derive(Clone, Debug, Args)]
@@ -70,35 +79,19 @@ struct Enable {
 }
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
-    let mut service = Service::named(session, None)?;
-    let account: Account = service.get(session, PATH)?;
+    let account: Account = session.view("acme")?;
     match &flags.verb {
         None if flags.json => write_json(session, &account),
         None => session.say(format_args!("{}", plain(&account.describe()))),
-        Some(Verb::Enable(flags)) => enable(session, &mut service, flags),
-        Some(Verb::Disable { consent }) => {
-            if !account.enabled {
-                let text = "Automatic certificates are already disabled.";
-                return done(session, *consent, text);
-            }
-            let effect = "Existing certificates are served until they expire, and are not renewed.";
-            let preview = preview("Disable automatic certificates?".into(), &[effect]);
-            if !consents(session, &preview, *consent)? {
-                return Ok(());
-            }
-            service.call(session, "DELETE", PATH, &Value::Null)?;
-            done(session, *consent, "Disabled automatic certificates.")
+        Some(Verb::Enable(flags)) => enable(session, flags),
+        Some(Verb::Disable { consent }) if !account.enabled => {
+            let text = "Automatic certificates are already disabled.";
+            done(session, *consent, text)
         }
+        Some(Verb::Disable { consent }) => setup::make(session, &Change::DisableAcme {}, *consent),
         Some(Verb::Retry { domain, consent }) => {
-            let domain = domain.trim_end_matches('.').to_ascii_lowercase();
-            let preview = preview(format!("Retry the certificate of {domain}?"), &[]);
-            if !consents_to_addition(session, &preview, *consent)? {
-                return Ok(());
-            }
-            let body = json!({ "domain": domain });
-            service.call(session, "POST", &format!("{PATH}/retry"), &body)?;
-            let text = format!("Ended the backoff of {domain}. `tepui domains` shows the result.");
-            done(session, *consent, &text)
+            let domain = domain.clone();
+            setup::make(session, &Change::RetryCertificate { domain }, *consent)
         }
     }
 }
@@ -115,49 +108,61 @@ fn read_roots(path: &Path) -> Result<String, Failure> {
     Ok(text)
 }
 
-fn enable(
-    session: &mut Session<'_, '_>,
-    service: &mut Service,
-    flags: &Enable,
-) -> Result<(), Failure> {
-    let mut body = json!({
-        "agreeToTerms": flags.agree_to_terms, "skipSelfCheck": flags.skip_self_check,
-    });
-    let roots = flags.ca_file.as_deref().map(read_roots).transpose()?;
-    for (key, value) in [
-        ("directory", &flags.directory),
-        ("email", &flags.email),
-        ("trustedRoots", &roots),
-    ] {
-        if let Some(value) = value {
-            body[key] = json!(value);
-        }
-    }
-    let effect = "Every published domain with `tls: auto` gets a certificate from the CA.";
-    let preview = preview("Enable automatic certificates?".into(), &[effect]);
-    if !consents_to_addition(session, &preview, flags.consent)? {
+fn enable(session: &mut Session<'_, '_>, flags: &Enable) -> Result<(), Failure> {
+    let mut settings = AcmeSettings {
+        agree_to_terms: flags.agree_to_terms,
+        directory: flags.directory.clone(),
+        email: flags.email.clone(),
+        trusted_roots: flags.ca_file.as_deref().map(read_roots).transpose()?,
+        skip_self_check: flags.skip_self_check,
+    };
+    let change = Change::EnableAcme(settings.clone());
+    let Some(preview) = setup::confirm(session, &change, flags.consent)? else {
         return Ok(());
+    };
+    if flags.agree_to_terms {
+        setup::apply(session, &change, &preview.expect)?;
+    } else if let Some(terms) = enable_without_agreement(session, change, &preview.expect)? {
+        ask_for_agreement(session, &plain(&terms))?;
+        settings.agree_to_terms = true;
+        setup::apply(session, &Change::EnableAcme(settings), &preview.expect)?;
     }
-    let mut response = service.exchange(session, "PUT", PATH, &body)?;
-    if !flags.agree_to_terms
-        && let Some(terms) = missing_agreement(&response.body)
-    {
-        ask_for_agreement(session, &terms)?;
-        body["agreeToTerms"] = json!(true);
-        response = service.exchange(session, "PUT", PATH, &body)?;
-    }
-    response.successful()?;
-    let account: Account = service.get(session, PATH)?;
+    let account: Account = session.view("acme")?;
     done(session, flags.consent, &account.describe())
 }
 
-/// If the scheduler has refused only because the agreement is missing: its message, which contains
-/// the URL of the terms.
-fn missing_agreement(body: &[u8]) -> Option<String> {
-    let json: Value = serde_json::from_slice(body).ok()?;
-    let mut details = json["details"].as_array()?.iter();
-    let detail = details.find(|detail| detail["path"] == "/agreeToTerms")?;
-    Some(plain(detail["errors"][0].as_str()?).into_owned())
+/// If the scheduler refuses only because the agreement is missing, returns its message, which
+/// contains the URL of the terms.
+fn enable_without_agreement(
+    session: &mut Session<'_, '_>,
+    change: Change,
+    expect: &str,
+) -> Result<Option<String>, Failure> {
+    let options = ChangeOptions {
+        expect: expect.to_owned(),
+        ..ChangeOptions::default()
+    };
+    let request = json!(ChangeRequest { change, options }).to_string();
+    let path = format!("{API}change");
+    let reply = session.send(&Request::new(&path, Some(&request), Some(setup::TIMEOUT)))?;
+    if (200..300).contains(&reply.status) {
+        return Ok(None);
+    }
+    let mut body = Vec::new();
+    let read = reply.body.take(REFUSAL_BYTES_MAX).read_to_end(&mut body);
+    read.map_err(|error| session.broken(&error))?;
+    let fields = serde_json::from_slice(&body).map_or_default(|error: ErrorBody| error.fields);
+    match fields
+        .into_iter()
+        .find(|field| field.path == AcmeSettings::AGREEMENT)
+    {
+        Some(field) => Ok(Some(field.error)),
+        None => Err(rejected(refused(
+            reply.status,
+            &body,
+            &session.target.masters,
+        ))),
+    }
 }
 
 /// Prompts for the agreement. `--yes` does not give it, because scripts pass that flag routinely.

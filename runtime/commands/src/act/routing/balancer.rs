@@ -1,13 +1,12 @@
 //! `tepui balancer`: the hosts whose agents run a load balancer.
 
-use super::{HostWait, alerts, consents_to_addition, failed_with, preview};
-use super::{write_json, write_problems, write_table};
+use super::{HostWait, alerts, failed_with, write_json, write_problems, write_table};
 use crate::act::Consent;
 use crate::act::agents::{host_names, named_as_target, names_of_hosts};
-use crate::act::service::{Service, advised, after, consents, done, failed, until};
+use crate::act::setup;
+use crate::act::steps::{advised, after, done, failed, until};
 use crate::contexts::To;
 use crate::failure::Failure;
-use crate::find::short;
 use crate::list::{Only, Shown, refuse_before_subcommand};
 use crate::session::{Session, encoded};
 use crate::table::Cell;
@@ -16,12 +15,13 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 use std::net::IpAddr;
 use std::ops::ControlFlow;
+use tepui_api::change::Change;
+use tepui_api::change::setup::BalancerSettings;
+use tepui_api::change::words::routing::BALANCER_EFFECTS;
 use tepui_api::schedulers::network::{Balancers, MarkedHost};
 use tepui_api::schedulers::{RoutingAlert, RoutingAlertKind};
 use tepui_api::time::SECOND;
 use tepui_api::view::AgentRow;
-
-const PATH: &str = "/v2/balancers";
 
 /// How long the reports of a load balancer that already runs may still describe its previous
 /// settings, in milliseconds.
@@ -92,46 +92,12 @@ struct Add {
     consent: Consent,
 }
 
-/// A sentence for each setting that is reset, because `new` does not repeat its flag.
-fn settings_missing_in(old: &MarkedHost, new: &MarkedHost) -> Vec<String> {
-    let mut lost = Vec::new();
-    let ip = old.addresses();
-    if new.ip.is_none() && !ip.starts_with("all") {
-        lost.push(format!("Without --ip {ip}, it listens on all addresses."));
-    }
-    if new.trusted_proxies.is_empty() && !old.trusted_proxies.is_empty() {
-        let proxies = old.trusted_proxies.join(",");
-        lost.push(format!(
-            "Without --trusted-proxies {proxies}, it trusts no proxy."
-        ));
-    }
-    lost
-}
-
-fn request_for(host: &MarkedHost) -> Value {
-    let mut body = json!({
-        "name": host.name, "httpPort": host.http_port, "httpsPort": host.https_port,
-        "trustedProxies": host.trusted_proxies,
-    });
-    for (key, value) in [
-        ("hostId", &host.host_id),
-        ("agentId", &host.agent_id),
-        ("ip", &host.ip),
-    ] {
-        if let Some(value) = value {
-            body[key] = json!(value);
-        }
-    }
-    body
-}
-
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
-    let mut service = Service::named(session, None)?;
     let Some(verb) = &flags.verb else {
         return flags
             .shown
             .list(session, flags.json, &["name"], &mut |session, as_json| {
-                let mut all: Balancers = service.get(session, PATH)?;
+                let mut all: Balancers = session.view("balancers")?;
                 if flags.only != Only::default() {
                     let names = names_of_hosts(session);
                     flags
@@ -149,10 +115,10 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
     };
     refuse_before_subcommand(&flags.shown)?;
     refuse_before_subcommand(&flags.only)?;
-    let all: Balancers = service.get(session, PATH)?;
+    let all: Balancers = session.view("balancers")?;
     match verb {
-        Verb::Add(flags) => add(session, &mut service, &all, flags),
-        Verb::Remove { host, consent } => remove(session, &mut service, &all, host, *consent),
+        Verb::Add(flags) => add(session, &all, flags),
+        Verb::Remove { host, consent } => remove(session, &all, host, *consent),
     }
 }
 
@@ -165,7 +131,7 @@ fn host_alerts(session: &mut Session<'_, '_>) -> Result<Vec<RoutingAlert>, Failu
 
 fn list(session: &mut Session<'_, '_>, all: &Balancers, as_json: bool) -> Result<(), Failure> {
     let state = |host: &MarkedHost| {
-        if all.is_registered(host) {
+        if all.is_registered(&host.name) {
             Cell::from("running")
         } else {
             Cell::new("not running", Tone::Bad)
@@ -223,7 +189,7 @@ fn list(session: &mut Session<'_, '_>, all: &Balancers, as_json: bool) -> Result
 
 /// The name and id under which an agent's host is marked, without settings. The id is that of its
 /// certificate if it has one.
-fn identify(session: &mut Session<'_, '_>, agent: &AgentRow) -> Result<MarkedHost, Failure> {
+fn identify(session: &mut Session<'_, '_>, agent: &AgentRow) -> Result<BalancerSettings, Failure> {
     let path = format!("/slaves?slave_id={}", encoded(&agent.agent_id));
     let listed: Value = session.call(&path, None::<&()>)?;
     let mut agents = listed["slaves"].as_array().into_iter().flatten();
@@ -233,11 +199,11 @@ fn identify(session: &mut Session<'_, '_>, agent: &AgentRow) -> Result<MarkedHos
             agent.hostname
         )));
     };
-    let mut host = MarkedHost {
+    let mut host = BalancerSettings {
         // Not the name in `agent`, to which the master may have appended the port.
-        name: found["hostname"].as_str().unwrap_or_default().to_owned(),
+        host: found["hostname"].as_str().unwrap_or_default().to_owned(),
         host_id: found["host_id"].as_str().map(str::to_owned),
-        ..MarkedHost::default()
+        ..BalancerSettings::default()
     };
     if host.host_id.is_none() {
         host.agent_id = Some(agent.agent_id.to_string());
@@ -245,67 +211,40 @@ fn identify(session: &mut Session<'_, '_>, agent: &AgentRow) -> Result<MarkedHos
     Ok(host)
 }
 
-fn add(
-    session: &mut Session<'_, '_>,
-    service: &mut Service,
-    all: &Balancers,
-    flags: &Add,
-) -> Result<(), Failure> {
+fn add(session: &mut Session<'_, '_>, all: &Balancers, flags: &Add) -> Result<(), Failure> {
     let agent = named_as_target(session, &flags.host)?;
-    let host = MarkedHost {
+    let settings = BalancerSettings {
         ip: flags.ip.map(|ip| ip.to_string()),
-        http_port: flags.http_port,
-        https_port: flags.https_port,
+        http_port: Some(flags.http_port),
+        https_port: Some(flags.https_port),
         trusted_proxies: flags.trusted_proxies.clone(),
+        only_new: flags.only_new,
         ..identify(session, &agent)?
     };
-    let name = &host.name;
-    let ports = format!(
-        "port {} for HTTP and port {} for HTTPS",
-        host.http_port, host.https_port
-    );
-    let previous = all.hosts.iter().find(|one| one.is_same_host(&host));
-    if flags.only_new && previous.is_some() {
-        return Err(failed(format!(
-            "a load balancer on {name} exists already. To change it, use `tepui balancer add`"
-        )));
-    }
-    let mut preview = preview(
-        format!("Run a load balancer on {name}?"),
-        &[
-            &format!("It listens on {ports}."),
-            "The host may view all apps, and read their certificates with the private keys.",
-        ],
-    );
-    let resets = previous.map_or_else(Vec::new, |old| settings_missing_in(old, &host));
-    preview.effects.extend_from_slice(&resets);
-    if !consents_to_addition(session, &preview, flags.consent)? {
+    let name = &settings.host;
+    let change = Change::AddBalancer(settings.clone());
+    let Some(preview) = setup::confirm(session, &change, flags.consent)? else {
         return Ok(());
-    }
+    };
+    let mut marked = all.hosts.iter();
+    let is_new =
+        !marked.any(|one| one.host_id == settings.host_id && one.agent_id == settings.agent_id);
     let mut of_others = host_alerts(session)?;
-    if previous.is_some() {
+    if !is_new {
         of_others.retain(|alert| alert.balancer.as_ref() != Some(name));
     }
-    service.call(
-        session,
-        "PUT",
-        &format!("{PATH}/hosts"),
-        &request_for(&host),
-    )?;
+    let applied = setup::apply(session, &change, &preview.expect)?;
     if flags.wait.no_wait {
-        let text = format!("Marked {name} as a load balancer.");
-        return done(session, flags.consent, &text);
+        return done(session, flags.consent, &applied.done);
     }
     let began = session.now();
     let end = after(session, flags.wait.timeout);
     let mut unregistered_at = began;
     let problems = until(session, end, |session| {
-        let is_registered = service
-            .get::<Balancers>(session, PATH)?
-            .is_registered(&host);
+        let is_registered = session.view::<Balancers>("balancers")?.is_registered(name);
         let mut problems = host_alerts(session)?;
         problems.retain(|alert| of_others.iter().all(|other| other.text != alert.text));
-        let is_current = previous.is_none() || session.now().since(began) >= RESTART;
+        let is_current = is_new || session.now().since(began) >= RESTART;
         if !is_registered {
             unregistered_at = session.now();
         }
@@ -327,44 +266,28 @@ fn add(
         let texts: Vec<String> = problems.into_iter().map(|alert| alert.text).collect();
         return Err(failed_with(&summary, &texts));
     }
-    let text = format!("The load balancer on {name} listens on {ports}.");
-    done(
-        session,
-        flags.consent,
-        &[vec![text], resets].concat().join(" "),
-    )
+    let mut text = format!(
+        "The load balancer on {name} listens on port {} for HTTP and port {} for HTTPS.",
+        flags.http_port, flags.https_port
+    );
+    // Without a prompt, the user has not seen which settings were reset.
+    for reset in preview.effects.iter().skip(BALANCER_EFFECTS) {
+        text += &format!(" {reset}");
+    }
+    done(session, flags.consent, &text)
 }
 
 fn remove(
     session: &mut Session<'_, '_>,
-    service: &mut Service,
     all: &Balancers,
     given: &str,
     consent: Consent,
 ) -> Result<(), Failure> {
-    let is_marked = |name: &str| all.hosts.iter().any(|host| host.is_named(name));
-    let mut name = given.to_owned();
+    let mut host = given.to_owned();
     // Try the stored names first, because the host's agent may be gone.
-    if !is_marked(&name) {
+    if !all.hosts.iter().any(|marked| marked.is_named(given)) {
         let agent = named_as_target(session, given)?;
-        name = identify(session, &agent)?.name;
+        host = identify(session, &agent)?.host;
     }
-    if !is_marked(&name) {
-        return Err(Failure::missing(format!(
-            "{} is not marked as a load balancer: see `tepui balancer`",
-            short(given)
-        )));
-    }
-    let mut effects = vec!["Clients that connect to this host are refused."];
-    if all.hosts.len() == 1 {
-        effects.push("It is the only marked host.");
-    }
-    let preview = preview(format!("Stop the load balancer on {name}?"), &effects);
-    if !consents(session, &preview, consent)? {
-        return Ok(());
-    }
-    let path = format!("{PATH}/hosts/{}", encoded(&name));
-    service.call(session, "DELETE", &path, &Value::Null)?;
-    let text = format!("{name} is no longer a load balancer.");
-    done(session, consent, &text)
+    setup::make(session, &Change::RemoveBalancer { host }, consent)
 }

@@ -1,7 +1,6 @@
 //! `tepui domains`: what apps publish, and the state of the certificates.
 
 use super::{alerts, write_json, write_problems, write_table};
-use crate::act::service::Service;
 use crate::contexts::To;
 use crate::failure::Failure;
 use crate::list::{Only, Shown};
@@ -36,8 +35,7 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
 }
 
 fn list(session: &mut Session<'_, '_>, only: &Only, is_json: bool) -> Result<(), Failure> {
-    let mut service = Service::named(session, None)?;
-    let Domains { mut domains } = service.get(session, "/v2/domains")?;
+    let Domains { mut domains } = session.view("domains")?;
     only.retain(&mut domains, "domain", |one, name| {
         one.address == name || one.domain.as_deref() == Some(name)
     })?;

@@ -6,8 +6,7 @@ pub mod balancer;
 pub mod domains;
 pub mod network;
 
-use super::Consent;
-use super::service::{consents, failed};
+use super::steps::failed;
 use crate::failure::Failure;
 use crate::list::span;
 use crate::session::Session;
@@ -16,7 +15,6 @@ use crate::text::{json_line, plain};
 use clap::Args;
 use serde::Serialize;
 use std::time::Duration;
-use tepui_api::act::Preview;
 use tepui_api::schedulers::{AppsWithAlerts, RoutingAlert};
 
 /// Flags that limit the wait for hosts.
@@ -36,27 +34,6 @@ fn alerts(session: &mut Session<'_, '_>) -> Result<Vec<RoutingAlert>, Failure> {
     // Only a list that is filtered by status has alerts.
     let list: AppsWithAlerts = session.view("apps?status=degraded&limit=1")?;
     Ok(list.routing_alerts)
-}
-
-/// Like [`consents`] for a change that interrupts nothing: only a protected context prompts.
-fn consents_to_addition(
-    session: &mut Session<'_, '_>,
-    preview: &Preview,
-    consent: Consent,
-) -> Result<bool, Failure> {
-    if consent.dry_run || session.target.is_protected {
-        consents(session, preview, consent)
-    } else {
-        Ok(true)
-    }
-}
-
-fn preview(title: String, effects: &[&str]) -> Preview {
-    Preview {
-        title,
-        effects: effects.iter().map(ToString::to_string).collect(),
-        ..Preview::default()
-    }
 }
 
 fn write_json(session: &mut Session<'_, '_>, value: &impl Serialize) -> Result<(), Failure> {

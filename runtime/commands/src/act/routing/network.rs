@@ -1,29 +1,28 @@
 //! `tepui network`: the network that connects containers on all hosts.
 
-use super::{HostWait, consents_to_addition, failed_with, preview};
-use super::{write_json, write_problems, write_table};
+use super::{HostWait, failed_with, write_json, write_problems, write_table};
 use crate::act::Consent;
 use crate::act::agents::{host_names, names_of_hosts};
-use crate::act::service::{Service, advised, after, consents, done, failed, until};
+use crate::act::setup;
+use crate::act::steps::{advised, after, done, until};
 use crate::contexts::To;
 use crate::failure::Failure;
 use crate::list::{ListRequest, first};
-use crate::session::{Session, encoded};
+use crate::session::Session;
 use crate::table::Cell;
 use crate::text::{Tone, counted, plain};
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::time::Duration;
+use tepui_api::change::Change;
+use tepui_api::change::setup::NetworkSettings;
 use tepui_api::query::LIMIT_MAX;
 use tepui_api::schedulers::network::Network;
 use tepui_api::time::SECOND;
 use tepui_api::view::AgentRow;
-use tepui_network::{Subnet, Tunnel};
+use tepui_network::Subnet;
 use tepui_security::api::some_of;
-
-const PATH: &str = "/v2/network";
 
 /// How long the hosts' reports must stay the same to count, in milliseconds. A host reports a
 /// problem only after it has got its subnet, and has tried to use it.
@@ -93,19 +92,6 @@ struct Enable {
     consent: Consent,
 }
 
-/// Fails if apps use the network's addresses. The scheduler checks this too, but only after a
-/// prompt, and never in a dry run.
-fn require_unused(network: &Network, change: &str) -> Result<(), Failure> {
-    if network.apps.is_empty() {
-        return Ok(());
-    }
-    let ids: Vec<String> = network.apps.iter().map(|app| app.id.clone()).collect();
-    Err(failed(format!(
-        "cannot {change} while apps use it: {}. Delete them, or move them to another network",
-        some_of(&ids)
-    )))
-}
-
 /// The names of those `agents` whose hosts do not report to the scheduler.
 fn missing_hosts(network: &Network, agents: &[AgentRow]) -> Vec<String> {
     let polling = network.hosts.iter().filter(|host| host.polling);
@@ -115,45 +101,40 @@ fn missing_hosts(network: &Network, agents: &[AgentRow]) -> Vec<String> {
 }
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
-    let mut service = Service::named(session, None)?;
-    let network: Network = service.get(session, PATH)?;
+    let network: Network = session.view("network")?;
     match &flags.verb {
         None if flags.json => write_json(session, &network),
         None => show(session, &network),
-        Some(Verb::Enable(flags)) => enable(session, &mut service, &network, flags),
+        Some(Verb::Enable(flags)) => enable(session, flags),
+        Some(Verb::Disable { consent }) if !network.enabled => {
+            let text = "The cluster network is already disabled.";
+            done(session, *consent, text)
+        }
         Some(Verb::Disable { consent }) => {
-            if !network.enabled {
-                return done(
-                    session,
-                    *consent,
-                    "The cluster network is already disabled.",
-                );
-            }
-            require_unused(&network, "disable the cluster network")?;
-            let effect = "Every host removes its tunnel. Jobs on it lose their connections.";
-            let preview = preview("Disable the cluster network?".into(), &[effect]);
-            if !consents(session, &preview, *consent)? {
-                return Ok(());
-            }
-            service.call(session, "DELETE", PATH, &Value::Null)?;
-            done(session, *consent, "Disabled the cluster network.")
+            setup::make(session, &Change::DisableNetwork {}, *consent)
         }
-        Some(Verb::Forget { host, consent }) => {
-            let effect = "Its subnet becomes free. If its agent still runs, the host joins again.";
-            let preview = preview(format!("Take {host} off the cluster network?"), &[effect]);
-            if !consents(session, &preview, *consent)? {
-                return Ok(());
-            }
-            let names = names_of_hosts(session);
-            let mut all = network.hosts.iter();
-            let named = all.find(|one| names.get(&one.agent_id) == Some(host));
-            let key = named.map_or(host, |one| &one.subnet);
-            let path = format!("{PATH}/hosts/{}", encoded(key));
-            service.call(session, "DELETE", &path, &Value::Null)?;
-            let text = format!("Took {host} off the cluster network.");
-            done(session, *consent, &text)
-        }
+        Some(Verb::Forget { host, consent }) => forget(session, &network, host, *consent),
     }
+}
+
+fn forget(
+    session: &mut Session<'_, '_>,
+    network: &Network,
+    given: &str,
+    consent: Consent,
+) -> Result<(), Failure> {
+    // The scheduler does not have the names that hosts got when they joined a secure cluster.
+    let names = names_of_hosts(session);
+    let mut all = network.hosts.iter();
+    let named = all.find(|one| names.get(&one.agent_id).is_some_and(|name| name == given));
+    let host = named.map_or(given, |one| &one.subnet).to_owned();
+    let change = Change::ForgetHost { host };
+    let Some(preview) = setup::confirm(session, &change, consent)? else {
+        return Ok(());
+    };
+    setup::apply(session, &change, &preview.expect)?;
+    let text = format!("Took {given} off the cluster network.");
+    done(session, consent, &text)
 }
 
 fn show(session: &mut Session<'_, '_>, network: &Network) -> Result<(), Failure> {
@@ -206,83 +187,30 @@ fn show(session: &mut Session<'_, '_>, network: &Network) -> Result<(), Failure>
     write_table(session, titles, apps)
 }
 
-impl Enable {
-    /// The settings that were given, as the body of the request.
-    fn settings(&self, current: &Network) -> serde_json::Map<String, Value> {
-        let default_port = |name: Option<&str>| Some(Tunnel::parse(name?)?.default_port());
-        let mut port = self.port;
-        // A default port follows the tunnel, so that it matches the documented firewall rules.
-        if current.enabled
-            && port.is_none()
-            && current.port == default_port(current.tunnel.as_deref())
-        {
-            port = default_port(self.tunnel.as_deref());
-        }
-        let subnet = self.subnet.map(|subnet| subnet.to_string());
-        let all = [
-            ("tunnel", json!(self.tunnel)),
-            ("subnet", json!(subnet)),
-            ("port", json!(port)),
-            ("mtu", json!(self.mtu)),
-        ];
-        let given = all.into_iter().filter(|(_, value)| !value.is_null());
-        given.map(|(key, value)| (key.to_owned(), value)).collect()
-    }
-
-    /// Fails if the subnet would change while apps use it.
-    fn check_subnet(&self, current: &Network) -> Result<(), Failure> {
-        let subnet = self.subnet.map(|subnet| subnet.to_string());
-        if subnet.is_none() || subnet == current.subnet {
-            return Ok(());
-        }
-        require_unused(current, "change the subnet of the cluster network")
-    }
-
-    /// Whether the hosts must replace a tunnel that apps use.
-    fn interrupts(&self, current: &Network) -> bool {
-        let changes_tunnel = self.tunnel.is_some() && self.tunnel != current.tunnel;
-        let changes_port = self.port.is_some() && self.port != current.port;
-        !current.apps.is_empty() && (changes_tunnel || changes_port)
-    }
-}
-
 /// The agents that are connected to the leader.
 fn connected_agents(session: &mut Session<'_, '_>) -> Result<Vec<AgentRow>, Failure> {
     let request = ListRequest::first("-state:gone -state:away -state:down", LIMIT_MAX);
     Ok(first(session, "agents", &request)?.0)
 }
 
-fn enable(
-    session: &mut Session<'_, '_>,
-    service: &mut Service,
-    current: &Network,
-    flags: &Enable,
-) -> Result<(), Failure> {
-    flags.check_subnet(current)?;
-    let settings = flags.settings(current);
-    let verb = if current.enabled { "Change" } else { "Enable" };
-    let mut preview = preview(format!("{verb} the cluster network?"), &[]);
-    for (key, value) in &settings {
-        preview.effects.push(format!("Sets {key} to {value}."));
-    }
-    let agrees = if flags.interrupts(current) {
-        let effect = "Traffic between hosts stops until all of them have the new tunnel.";
-        preview.effects.push(effect.into());
-        consents(session, &preview, flags.consent)?
-    } else {
-        consents_to_addition(session, &preview, flags.consent)?
-    };
-    if !agrees {
+fn enable(session: &mut Session<'_, '_>, flags: &Enable) -> Result<(), Failure> {
+    let change = Change::EnableNetwork(NetworkSettings {
+        tunnel: flags.tunnel.clone(),
+        subnet: flags.subnet.map(|subnet| subnet.to_string()),
+        port: flags.port,
+        mtu: flags.mtu,
+    });
+    let Some(preview) = setup::confirm(session, &change, flags.consent)? else {
         return Ok(());
-    }
-    let body = service.call(session, "PUT", PATH, &Value::Object(settings))?;
-    let network: Network = session.parsed(&body)?;
+    };
+    setup::apply(session, &change, &preview.expect)?;
+    let network: Network = session.view("network")?;
     if !network.is_wireguard() {
         session.hint(format_args!("{UNENCRYPTED}"));
     }
     let mut text = format!("The cluster network is enabled: {}.", network.settings());
     if !flags.wait.no_wait {
-        let network = until_settled(session, service, flags.wait.timeout)?;
+        let network = until_settled(session, flags.wait.timeout)?;
         let joined = verdict(&network)?;
         text += &format!(" {} joined.", counted(joined, "hosts"));
     }
@@ -290,18 +218,14 @@ fn enable(
 }
 
 /// Waits until every connected agent reports, and the problems have stopped changing.
-fn until_settled(
-    session: &mut Session<'_, '_>,
-    service: &mut Service,
-    timeout: Duration,
-) -> Result<Network, Failure> {
+fn until_settled(session: &mut Session<'_, '_>, timeout: Duration) -> Result<Network, Failure> {
     let end = after(session, timeout);
     let mut progress = String::new();
     let mut problems = Vec::new();
     let mut unchanged_since = session.now();
     let settled = until(session, end, |session| {
         let agents = connected_agents(session)?;
-        let network: Network = service.get(session, PATH)?;
+        let network: Network = session.view("network")?;
         let missing = missing_hosts(&network, &agents);
         let count = agents.len() - missing.len();
         let line = format!("{count} of {} reported.", counted(agents.len(), "hosts"));
@@ -358,8 +282,7 @@ fn verdict(network: &Network) -> Result<usize, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::FromArgMatches;
-    use tepui_api::schedulers::network::App;
+    use serde_json::json;
 
     fn network(tunnel: &str, problem: Option<&str>) -> Network {
         let json = json!({
@@ -370,42 +293,6 @@ mod tests {
             ],
         });
         serde_json::from_value(json).unwrap()
-    }
-
-    fn enable_with(flag: &str) -> Enable {
-        let command = Enable::augment_args(clap::Command::new("enable"));
-        Enable::from_arg_matches(&command.get_matches_from(["enable", flag])).unwrap()
-    }
-
-    #[test]
-    fn the_subnet_can_change_only_while_no_app_uses_it() {
-        let mut current = network("vxlan", None);
-        current.subnet = Some("10.60.0.0/14".into());
-        let other = enable_with("--subnet=10.100.0.0/16");
-        assert_eq!(other.check_subnet(&current), Ok(()));
-
-        current.apps.push(App {
-            id: "/shop/db".into(),
-            ..App::default()
-        });
-        let failure = other.check_subnet(&current).unwrap_err();
-        assert!(failure.message.contains("while apps use it: /shop/db"));
-        for flag in ["--subnet=10.60.0.0/14", "--mtu=1300"] {
-            assert_eq!(enable_with(flag).check_subnet(&current), Ok(()));
-        }
-    }
-
-    #[test]
-    fn only_a_default_port_changes_with_the_tunnel() {
-        let flags = enable_with("--tunnel=vxlan");
-        let mut current = network("wireguard", None);
-        current.port = Some(Tunnel::WireGuard.default_port());
-        assert_eq!(
-            flags.settings(&current)["port"],
-            Tunnel::Vxlan.default_port()
-        );
-        current.port = Some(7_000);
-        assert!(!flags.settings(&current).contains_key("port"));
     }
 
     #[test]

@@ -276,7 +276,7 @@ pub(super) fn make(
 }
 
 /// The options of a request for a preview.
-pub(super) fn dry_run(force: bool) -> ChangeOptions {
+pub fn dry_run(force: bool) -> ChangeOptions {
     ChangeOptions {
         force,
         dry_run: true,
@@ -319,7 +319,7 @@ pub(super) fn request(
     Ok(body)
 }
 
-pub(super) fn send<T: DeserializeOwned>(
+pub fn send<T: DeserializeOwned>(
     session: &mut Session<'_, '_>,
     change: &Change,
     of: &Scheduler,
@@ -371,7 +371,7 @@ pub fn apply(
 }
 
 /// The command's failure after the request for a change has failed.
-pub(super) fn rejected(failure: Failure) -> Failure {
+pub fn rejected(failure: Failure) -> Failure {
     match failure.code {
         // This is not a usage error: the scheduler rejected the change.
         code::USAGE => Failure::new(code::FAILED, failure.message),

@@ -1,15 +1,17 @@
 //! `/v2/acme`: the CA from which domains get their certificates. Marathon has no such path.
 
-use super::call::{Answer, Call};
+use super::call::{Answer, Call, json};
+use super::setup::{self, Pending};
 use crate::marathon::error::Error;
 use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
-use serde_json::{Value, json};
+use axum::response::IntoResponse;
+use serde_json::Value;
 use tepui_acme::{self as acme, Enrollment};
+use tepui_api::change::setup::AcmeSettings;
 use tepui_api::schedulers::Report;
 use tepui_api::schedulers::network::Account;
 use tepui_formats::marathon::read::Problems;
-use tepui_services::{Acme, RoutingRequest};
+use tepui_services::SetupChange;
 
 const KEYS: [&str; 5] = [
     "agreeToTerms",
@@ -18,16 +20,6 @@ const KEYS: [&str; 5] = [
     "trustedRoots",
     "skipSelfCheck",
 ];
-
-fn describe(acme: Option<&Acme>) -> Response {
-    let account = Account {
-        enabled: acme.is_some(),
-        directory: acme.map(|acme| acme.directory.clone()),
-        email: acme.and_then(|acme| acme.email.clone()),
-        skip_self_check: Some(acme.is_some_and(|acme| acme.skips_self_check)),
-    };
-    super::call::json(account.to_json())
-}
 
 fn read_enrollment(body: &Value) -> Result<Enrollment, tepui_formats::marathon::Error> {
     let problems = Problems::default();
@@ -61,8 +53,8 @@ fn refusal(error: acme::Error) -> Error {
         // `tepui acme enable` finds this detail by its path, and then asks for the agreement.
         acme::Error::NoAgreement(terms) => {
             let why = format!("The CA requires agreement to its terms: {terms}");
-            let mut error = Error::invalid_at("/agreeToTerms", why);
-            error.body["message"] = json!(message);
+            let mut error = Error::invalid_at(AcmeSettings::AGREEMENT, why);
+            error.body["message"] = message.into();
             return error;
         }
         acme::Error::Unavailable(why) => return crate::node::unavailable(&why).into(),
@@ -76,43 +68,45 @@ fn refusal(error: acme::Error) -> Error {
     Error::new(status, message)
 }
 
-pub async fn show(call: &Call) -> Answer {
+pub async fn account(call: &Call) -> Result<Account, Error> {
     let acme = call.read(|services, _| services.acme().cloned()).await?;
-    Ok(describe(acme.as_ref()))
+    Ok(Account {
+        enabled: acme.is_some(),
+        directory: acme.as_ref().map(|acme| acme.directory.clone()),
+        skip_self_check: Some(acme.as_ref().is_some_and(|acme| acme.skips_self_check)),
+        email: acme.and_then(|acme| acme.email),
+    })
 }
 
-pub async fn enable(call: &Call) -> Answer {
-    call.require_cluster_change("enable ACME")?;
-    if tepui_http::secure::is_trial() {
-        let message = "A trial cluster orders no certificates.";
-        return Err(Error::new(StatusCode::UNPROCESSABLE_ENTITY, message));
-    }
-    let enrollment = call.body(read_enrollment).await?;
+pub async fn show(call: &Call) -> Answer {
+    Ok(json(account(call).await?.to_json()))
+}
+
+/// Creates or reuses an account at the CA, and stores it.
+pub async fn enroll(call: &Call, enrollment: Enrollment) -> Result<(), Error> {
     let acme = call.api.acme.enable(enrollment).await.map_err(refusal)?;
     let done = format!("enable ACME, and agree to the terms of {}", acme.directory);
     call.caller.specify(&done);
-    Ok(describe(Some(&acme)))
+    Ok(())
+}
+
+pub async fn enable(call: &Call) -> Answer {
+    let enrollment = call.body(read_enrollment).await?;
+    setup::apply_now(call, Pending::Acme(enrollment)).await?;
+    show(call).await
 }
 
 pub async fn disable(call: &Call) -> Answer {
-    call.require_cluster_change("disable ACME")?;
-    call.route(RoutingRequest::SetAcme(None)).await?;
+    setup::apply_now(call, SetupChange::DisableAcme).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 pub async fn retry(call: &Call) -> Answer {
-    call.require_cluster_change("retry the order of a certificate")?;
     let domain = call.body(|body| {
         let problems = Problems::default();
         let domain = problems.root(body).at("domain").required().string();
         problems.or(domain.unwrap_or_default())
     });
-    let domain = domain.await?.to_ascii_lowercase();
-    if call.read(|services, _| services.acme().is_none()).await? {
-        let why = "ACME is disabled, so no certificate is ordered. Run `tepui acme enable`.";
-        return Err(Error::new(StatusCode::UNPROCESSABLE_ENTITY, why));
-    }
-    call.route(RoutingRequest::RetryOrder(domain)).await?;
-    call.api.acme.retry_now();
+    setup::apply_now(call, SetupChange::RetryOrder(domain.await?)).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

@@ -3,10 +3,10 @@
 
 use super::call::{Answer, Call, json};
 use super::operations::agents;
+use super::setup::{self, Pending};
 use crate::instance::Instance;
 use crate::marathon::agent_jobs::place::call_master;
 use crate::marathon::error::Error;
-use crate::marathon::write;
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use serde::Deserialize;
@@ -14,15 +14,13 @@ use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tepui_api::schedulers::Report;
-use tepui_api::schedulers::storage::BackupPlace;
+use tepui_api::schedulers::network::{BackupPlace, PendingRestore};
 use tepui_core::model::HostServices;
 use tepui_restic::api::{CLOSE, OPEN, Open};
 use tepui_restic::{Credentials, Place};
-use tepui_services::{
-    BackupRequest, PlaceRequest, ProcedureRequest, RecoveryRequest, Request, Services,
-};
+use tepui_services::{PathId, ProcedureRequest, RecoveryRequest, Request, Services, SetupChange};
 
-/// It is below the time for which a client and a follower wait.
+/// It is below the time for which a master and a follower wait.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(60);
 const ADVANCE_EVERY: Duration = Duration::from_millis(500);
 
@@ -54,13 +52,8 @@ async fn body<T: DeserializeOwned + Send + 'static>(call: &Call, fields: &str) -
     parsed.ok_or_else(|| Error::invalid_at("/", format!("must have the fields {fields}")))
 }
 
-async fn ask(call: &Call, request: PlaceRequest) -> Result<(), Error> {
-    let request = Request::Backups(BackupRequest::Place(request));
-    call.ask(request).await.map(drop)
-}
-
 /// The masters keep the credentials of one place, so only one scheduler can have one.
-fn require_default_scheduler(call: &Call) -> Result<(), Error> {
+pub fn require_default_scheduler(call: &Call) -> Result<(), Error> {
     let name = format!("service/{}", call.api.settings.framework_name);
     if name == HostServices::SCHEDULER {
         return Ok(());
@@ -71,45 +64,24 @@ fn require_default_scheduler(call: &Call) -> Result<(), Error> {
     ))
 }
 
-pub async fn show(call: &Call) -> Answer {
-    let read = call.read(|all, _| all.backup_place().map(|place| (place, all.recovery())));
-    let place = match read.await? {
-        Some((place, recovery)) => write::backup::place(place, recovery),
-        None => BackupPlace::default(),
-    };
-    Ok(json(place.to_json()))
+fn unusable(why: &str) -> Error {
+    refused(format!("Cannot use this place, because {why}."))
 }
 
-pub async fn enable(call: &Call) -> Answer {
-    call.require_cluster_change("set the place for backups")?;
-    require_default_scheduler(call)?;
-    let status = call.api.instance.status();
-    let given: Enable = body(call, "url, credentials, recoveryKey and takeOver").await?;
-    let failed = |why: &str| refused(format!("Cannot use this place, because {why}."));
-    let place =
-        Place::new(&given.url, given.credentials).map_err(|why| failed(&why.to_string()))?;
-    let url = place.url.clone();
-    let open = Open {
-        place,
-        recovery_key: given.recovery_key,
-        takes_over: given.take_over,
-    };
-    let opened = call_master::<()>(status.master.as_deref(), OPEN, &open, OPEN_TIMEOUT).await;
-    opened.map_err(|error| failed(&error.why))?;
-    (call.caller).specify(&format!("set the place for backups to {url}"));
-    ask(call, PlaceRequest::Set(Some(url.into()))).await?;
-    show(call).await
+/// Checks a place, whose URL may be shown afterwards.
+pub fn checked_place(url: &str, credentials: Credentials) -> Result<Place, Error> {
+    Place::new(url, credentials).map_err(|why| unusable(&why.to_string()))
 }
 
-pub async fn disable(call: &Call) -> Answer {
-    call.require_cluster_change("stop storing backups outside the cluster")?;
-    require_default_scheduler(call)?;
-    if call.read(|all, _| all.recovery().is_some()).await? {
-        return Err(refused(
-            "Volumes are still being restored from the place: see `tepui backups`.",
-        ));
-    }
-    ask(call, PlaceRequest::Set(None)).await?;
+/// Has the masters check the storage, and store its credentials.
+pub async fn open(call: &Call, open: &Open) -> Result<(), Error> {
+    let master = call.api.instance.status().master;
+    let opened = call_master::<()>(master.as_deref(), OPEN, open, OPEN_TIMEOUT).await;
+    opened.map_err(|error| unusable(&error.why))
+}
+
+/// Has the masters delete the credentials.
+pub async fn close(call: &Call) -> Result<(), Error> {
     let master = call.api.instance.status().master;
     let closed = call_master::<()>(master.as_deref(), CLOSE, &(), OPEN_TIMEOUT).await;
     closed.map_err(|error| {
@@ -117,13 +89,54 @@ pub async fn disable(call: &Call) -> Answer {
             "The masters still have the credentials, because {}.",
             error.why
         ))
-    })?;
+    })
+}
+
+pub async fn place(call: &Call) -> Result<BackupPlace, Error> {
+    let read = call.read(|all, _| all.backup_place().map(|place| (place, all.recovery())));
+    let Some((place, recovery)) = read.await? else {
+        return Ok(BackupPlace::default());
+    };
+    let missing_hosts = recovery.as_ref().map_or(0, |one| one.missing_hosts);
+    let pending = recovery.into_iter().flat_map(|recovery| recovery.pending);
+    let pending = pending.map(|one| PendingRestore {
+        name: one.owner.shown(),
+        failure: one.failure,
+    });
+    Ok(BackupPlace {
+        url: Some(place.url.to_string()),
+        state_saved_at: place.state_saved_at.map(Into::into),
+        saving: place.is_saving,
+        read_only: place.is_read_only,
+        failure: place.failure.map(|failure| failure.why),
+        unscheduled: place.unscheduled.iter().map(PathId::shown).collect(),
+        missing_hosts,
+        restoring: pending.collect(),
+    })
+}
+
+pub async fn show(call: &Call) -> Answer {
+    Ok(json(place(call).await?.to_json()))
+}
+
+pub async fn enable(call: &Call) -> Answer {
+    let given: Enable = body(call, "url, credentials, recoveryKey and takeOver").await?;
+    let open = Open {
+        place: checked_place(&given.url, given.credentials)?,
+        recovery_key: given.recovery_key,
+        takes_over: given.take_over,
+    };
+    setup::apply_now(call, Pending::Place(open)).await?;
+    show(call).await
+}
+
+pub async fn disable(call: &Call) -> Answer {
+    setup::apply_now(call, SetupChange::SetBackupPlace(None)).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 pub async fn save(call: &Call) -> Answer {
-    call.require_cluster_change("save the cluster's state")?;
-    ask(call, PlaceRequest::SaveState).await?;
+    setup::apply_now(call, SetupChange::SaveState).await?;
     Ok((StatusCode::ACCEPTED, json(b"{}".to_vec())).into_response())
 }
 
@@ -137,9 +150,7 @@ pub async fn begin_recovery(call: &Call) -> Answer {
 }
 
 pub async fn continue_recovery(call: &Call) -> Answer {
-    call.require_cluster_change("restore all volumes onto the present hosts")?;
-    call.ask(Request::Recovery(RecoveryRequest::Continue))
-        .await?;
+    setup::apply_now(call, SetupChange::ContinueRecovery).await?;
     show(call).await
 }
 

@@ -2,11 +2,13 @@
 //! scheduler kills it, and marks the hosts that run one. Marathon has no such path.
 
 use super::call::{Answer, Call, json};
+use super::setup;
 use super::usage::read_requests;
 use crate::marathon::error::Error;
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use serde_json::Value;
+use tepui_api::change::setup::BalancerSettings;
 use tepui_api::schedulers::Report;
 use tepui_api::schedulers::network::{Balancers, MarkedHost, Registered};
 use tepui_core::access::HostId;
@@ -16,7 +18,8 @@ use tepui_core::time::Wall;
 use tepui_formats::marathon;
 use tepui_formats::marathon::read::{Field, Problems};
 use tepui_services::{
-    BalancerReport, PathId, Request, RoutingRequest, ServedCertificate, Traffic, Validity,
+    BalancerReport, PathId, Request, RoutingRequest, ServedCertificate, SetupChange, Traffic,
+    Validity,
 };
 
 const NAME_BYTES_MAX: usize = 255;
@@ -24,8 +27,8 @@ const NAME_BYTES_MAX: usize = 255;
 /// The end of the year 9999, which is the latest time that a certificate can have.
 const SECONDS_MAX: f64 = 253_402_300_799.0;
 
-pub async fn list(call: &Call) -> Answer {
-    let read = call.read(|services, _| {
+pub async fn all(call: &Call) -> Result<Balancers, Error> {
+    call.read(|services, _| {
         let mut all = Balancers::default();
         for (name, unconfirmed) in services.balancers() {
             all.balancers.push(Registered {
@@ -36,8 +39,8 @@ pub async fn list(call: &Call) -> Answer {
         }
         for (host, balancer) in &services.host_services().balancers {
             let (host_id, agent_id) = match host {
-                HostRef::Certificate(_) => (Some(id_of(host)), None),
-                HostRef::Agent(_) => (None, Some(id_of(host))),
+                HostRef::Certificate(id) => (Some(HostId(*id).to_string()), None),
+                HostRef::Agent(id) => (None, Some(id.to_string())),
             };
             all.hosts.push(MarkedHost {
                 name: balancer.hostname.clone(),
@@ -50,107 +53,85 @@ pub async fn list(call: &Call) -> Answer {
             });
         }
         all
-    });
-    Ok(json(read.await?.to_json()))
+    })
+    .await
 }
 
-fn id_of(host: &HostRef) -> String {
-    match host {
-        HostRef::Certificate(id) => HostId(*id).to_string(),
-        HostRef::Agent(id) => id.to_string(),
+pub async fn list(call: &Call) -> Answer {
+    Ok(json(all(call).await?.to_json()))
+}
+
+/// The identity under which a host polls: its certificate in a secure cluster, and otherwise its
+/// agent's id.
+fn identity(call: &Call, given: &BalancerSettings) -> Result<HostRef, Error> {
+    if !call.caller.is_open() || tepui_http::secure::is_on() {
+        let text = given.host_id.as_deref().unwrap_or_default();
+        let rule = "must be an id from `tepui hosts`, because the cluster is secure";
+        let HostId(id) = text
+            .parse()
+            .map_err(|_| Error::invalid_at("/hostId", rule))?;
+        return Ok(HostRef::Certificate(id));
     }
-}
-
-/// Reads the identity under which a host polls: its certificate in a secure cluster, and otherwise
-/// its agent's id.
-fn read_host(root: &Field<'_>, is_secure: bool) -> Option<HostRef> {
-    if is_secure {
-        let field = root.at("hostId");
-        let id = field.text().and_then(|text| text.parse::<HostId>().ok());
-        if id.is_none() {
-            field.invalid("must be an id from `tepui hosts`, because the cluster is secure");
-        }
-        id.map(|id| HostRef::Certificate(id.0))
-    } else {
-        let field = root.at("agentId");
-        let id = field.text().and_then(|text| AgentId::new(text).ok());
-        if id.is_none() {
-            field.invalid("must be an id from `tepui agents`, because the cluster is not secure");
-        }
-        id.map(HostRef::Agent)
-    }
-}
-
-fn read_mark(body: &Value, is_secure: bool) -> Result<(HostRef, BalancerHost), marathon::Error> {
-    let problems = Problems::default();
-    let root = problems.root(body);
-    let hostname = root.at("name").required().string().unwrap_or_default();
-    // The name is a segment of the path that removes the mark.
-    if !(1..=NAME_BYTES_MAX).contains(&hostname.len()) || hostname.contains('/') {
-        let rule = format!("must be a host name of 1 to {NAME_BYTES_MAX} bytes");
-        root.at("name").invalid(rule);
-    }
-    let balancer = BalancerHost {
-        hostname,
-        ip: root.at("ip").name(),
-        http_port: root.at("httpPort").whole(u16::MAX.into()).unwrap_or(80),
-        https_port: root.at("httpsPort").whole(u16::MAX.into()).unwrap_or(443),
-        trusted_proxies: root.at("trustedProxies").strings(),
-    };
-    let host = problems.or(read_host(&root, is_secure))?;
-    Ok((host.expect("a missing id is a problem"), balancer))
-}
-
-/// Makes a host run a load balancer, or changes its settings.
-pub async fn mark(call: &Call) -> Answer {
-    call.require_cluster_change("add a load balancer")?;
-    call.require_host_services()?;
-    let is_secure = !call.caller.is_open() || tepui_http::secure::is_on();
-    if !is_secure && call.api.settings.has_password {
+    if call.api.settings.has_password {
         let text = "A load balancer that an agent starts cannot send the password of \
                     --http_credentials. Secure the cluster with `tepui security enable`, or run \
                     `tepui haproxy` yourself.";
         return Err(Error::invalid_at("/", text));
     }
-    let (host, balancer) = call.body(move |body| read_mark(body, is_secure)).await?;
-    // The host gets the keys of all certificates, so the audit log must say which host it is.
-    let name = tepui_http::excerpt(&balancer.hostname);
-    let what = format!("add a load balancer on {name} ({host})");
-    call.caller.specify(&what);
-    let request = RoutingRequest::SetBalancer(host, Some(balancer));
-    call.route(request).await?;
+    let rule = "must be an id from `tepui agents`, because the cluster is not secure";
+    let id = AgentId::new(given.agent_id.as_deref().unwrap_or_default());
+    let id = id.map_err(|_| Error::invalid_at("/agentId", rule))?;
+    Ok(HostRef::Agent(id))
+}
+
+/// The change that makes a host run a load balancer with these settings.
+pub fn addition(call: &Call, given: BalancerSettings) -> Result<SetupChange, Error> {
+    // The name is a segment of the path that removes the mark.
+    if !(1..=NAME_BYTES_MAX).contains(&given.host.len()) || given.host.contains('/') {
+        let rule = format!("must be a host name of 1 to {NAME_BYTES_MAX} bytes");
+        return Err(Error::invalid_at("/name", rule));
+    }
+    Ok(SetupChange::AddBalancer {
+        host: identity(call, &given)?,
+        settings: BalancerHost {
+            hostname: given.host,
+            ip: given.ip,
+            http_port: given.http_port.unwrap_or(80),
+            https_port: given.https_port.unwrap_or(443),
+            trusted_proxies: given.trusted_proxies,
+        },
+        only_new: given.only_new,
+    })
+}
+
+fn read_settings(body: &Value) -> Result<BalancerSettings, marathon::Error> {
+    let problems = Problems::default();
+    let root = problems.root(body);
+    let id = |key: &str| root.at(key).value().as_str().map(str::to_owned);
+    let settings = BalancerSettings {
+        host: root.at("name").required().string().unwrap_or_default(),
+        host_id: id("hostId"),
+        agent_id: id("agentId"),
+        ip: root.at("ip").name(),
+        http_port: root.at("httpPort").whole(u16::MAX.into()),
+        https_port: root.at("httpsPort").whole(u16::MAX.into()),
+        trusted_proxies: root.at("trustedProxies").strings(),
+        only_new: false,
+    };
+    problems.or(settings)
+}
+
+/// Makes a host run a load balancer, or changes its settings.
+pub async fn mark(call: &Call) -> Answer {
+    let change = addition(call, call.body(read_settings).await?)?;
+    setup::apply_now(call, change).await?;
     list(call).await
 }
 
 /// Stops the load balancer on a host. `wanted` is the host's name or id.
 pub async fn unmark(call: &Call, wanted: &str) -> Answer {
-    let quoted = tepui_http::excerpt(wanted);
-    call.require_cluster_change(&format!("remove the load balancer on {quoted}"))?;
-    let marked = call.read(|services, _| services.host_services().clone());
-    let mut hosts = Vec::new();
-    for (host, balancer) in marked.await?.balancers {
-        if balancer.hostname.eq_ignore_ascii_case(wanted) || id_of(&host) == wanted {
-            hosts.push(host);
-        }
-    }
-    match &hosts[..] {
-        [host] => {
-            let request = RoutingRequest::SetBalancer(host.clone(), None);
-            call.route(request).await?;
-            list(call).await
-        }
-        [] => Err(Error::not_found(format!(
-            "No load balancer's host has the name or id '{quoted}'. `tepui balancer` lists them."
-        ))),
-        several => {
-            let ids: Vec<String> = several.iter().map(id_of).collect();
-            let message = format!(
-                "Several hosts have the name '{quoted}'. Give one of their ids instead: {}.",
-                ids.join(", ")
-            );
-            Err(Error::new(StatusCode::CONFLICT, message))
-        }
-    }
+    setup::apply_now(call, SetupChange::RemoveBalancer(wanted.into())).await?;
+    list(call).await
 }
 
 /// Reads the problems and certificates that a load balancer reports. `None` if the request leaves

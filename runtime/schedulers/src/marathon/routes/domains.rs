@@ -2,6 +2,7 @@
 
 use super::call::{Answer, Call, aside, json};
 use super::rights::sees;
+use crate::marathon::error::Error;
 use crate::marathon::write::routing::visible_secret;
 use std::collections::BTreeMap;
 use tepui_api::schedulers::{Certificate, Domains, Published, Report};
@@ -163,13 +164,21 @@ fn certificate(order: &CertificateOrder, now: Now) -> Certificate {
     }
 }
 
-pub async fn list(call: &Call) -> Answer {
+/// What the apps publish that the caller may see, in the order of the addresses.
+pub async fn all(call: &Call) -> Result<Vec<Published>, Error> {
     let caller = call.caller.clone();
     let reading = call.read(move |services, now| (read(services, &caller), now));
     let (mut all, now) = reading.await?;
     aside(300 * all.len(), move || {
         all.sort_by_cached_key(|listed| listed.publication.address());
-        let domains = all.iter().map(|one| published(one, now)).collect();
+        all.iter().map(|one| published(one, now)).collect()
+    })
+    .await
+}
+
+pub async fn list(call: &Call) -> Answer {
+    let domains = all(call).await?;
+    aside(300 * domains.len(), move || {
         json(Domains { domains }.to_json())
     })
     .await

@@ -21,6 +21,7 @@ mod operations;
 mod pending;
 mod pods;
 mod rights;
+mod setup;
 mod snapshot;
 mod subscriptions;
 mod tasks;
@@ -67,6 +68,8 @@ struct Api {
     started: Instant,
     volumes: Monitor,
     acme: crate::acme::Handle,
+    /// See [`setup::apply`].
+    outside_setup: tokio::sync::Mutex<()>,
     polls: Polls,
     audited_reports: rights::AuditedReports,
     unchecked: Arc<Unchecked>,
@@ -81,6 +84,7 @@ pub fn router(
     let api = Arc::new(Api {
         volumes: Monitor::start(&instance),
         acme: crate::acme::start(&instance),
+        outside_setup: tokio::sync::Mutex::default(),
         polls: Polls::start(&instance),
         audited_reports: rights::AuditedReports::default(),
         unchecked,

@@ -2,23 +2,23 @@
 
 use super::call::{Answer, Call, aside, json};
 use super::rights::sees;
-use crate::marathon::addresses::ipv4;
+use super::setup;
 use crate::marathon::error::Error;
 use crate::marathon::write::routing::all_alerts;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use serde_json::Value;
-use std::net::Ipv4Addr;
 use std::sync::Arc;
+use tepui_api::change::setup::NetworkSettings;
 use tepui_api::schedulers::Report;
 use tepui_api::schedulers::network::{App, Host, Network};
 use tepui_core::access::{self, Action, HostId};
 use tepui_core::model::HostRef;
 use tepui_core::time::Now;
 use tepui_formats::marathon::{self, read::Problems};
-use tepui_network::{Poll, Settings, Subnet, Tunnel};
+use tepui_network::{Poll, Subnet, Tunnel};
 use tepui_process::access::{Caller, How};
-use tepui_services::{PathId, Problem, Request, RoutingAlertKind, RoutingRequest, Services};
+use tepui_services::{NetworkChange, RoutingAlertKind, Services, SetupChange};
 
 /// Enough for a host that lists all others as unresponsive, in the largest network.
 const POLL_BYTES_MAX: usize = 512 << 10;
@@ -81,10 +81,10 @@ fn full_name(id: &str) -> String {
     parts.join(".")
 }
 
-pub async fn show(call: &Call) -> Answer {
+pub async fn network(call: &Call) -> Result<Network, Error> {
     let caller = call.caller.clone();
     let unchecked = Arc::clone(&call.api.unchecked);
-    let read = call.read(move |services, now| {
+    call.read(move |services, now| {
         let mut overview = overview(services, now, &caller);
         let alerts = all_alerts(services, now, &unchecked).into_iter();
         for alert in alerts.filter(|alert| alert.kind == RoutingAlertKind::Network) {
@@ -97,143 +97,69 @@ pub async fn show(call: &Call) -> Answer {
             }
         }
         overview
-    });
-    let overview = read.await?;
+    })
+    .await
+}
+
+pub async fn show(call: &Call) -> Answer {
+    let overview = network(call).await?;
     let size = 200 * (overview.hosts.len() + overview.apps.len());
     let body = aside(size, move || overview.to_json());
     Ok(json(body.await?))
 }
 
-/// The body of `PUT /v2/network`.
-struct SettingsUpdate {
-    tunnel: Option<Tunnel>,
-    subnet: Option<Subnet>,
-    port: Option<u16>,
-    mtu: Option<u16>,
+/// The change that gives the network these settings.
+pub fn change(call: &Call, given: &NetworkSettings) -> Result<NetworkChange, Error> {
+    let mut change = NetworkChange {
+        port: given.port,
+        mtu: given.mtu,
+        ..NetworkChange::default()
+    };
+    if let Some(name) = &given.tunnel {
+        let unknown = || Error::invalid_at("/tunnel", "must be one of wireguard, vxlan");
+        change.tunnel = Some(Tunnel::parse(name).ok_or_else(unknown)?);
+    }
+    if let Some(text) = &given.subnet {
+        let subnet = tepui_http::excerpt(text).parse::<Subnet>();
+        let subnet = subnet.map_err(|error| Error::invalid_at("/subnet", error.to_string()))?;
+        change.subnet = Some(subnet);
+    }
+    let instance = &call.api.instance;
+    change.servers.push(instance.address().to_owned());
+    change.servers.extend(instance.status().master);
+    let masters = call.api.settings.master.split(',');
+    change.servers.extend(masters.map(str::to_owned));
+    Ok(change)
 }
 
-impl SettingsUpdate {
-    fn read(body: &Value) -> Result<SettingsUpdate, marathon::Error> {
-        let problems = Problems::default();
-        let root = problems.root(body).required();
-        root.object();
-        let tunnels = [Tunnel::WireGuard, Tunnel::Vxlan].map(|one| (one.name(), one));
-        let mut subnet = None;
-        if let Some(text) = root.at("subnet").text() {
-            match tepui_http::excerpt(text).parse::<Subnet>() {
-                Ok(parsed) => subnet = Some(parsed),
-                Err(error) => root.at("subnet").invalid(error.to_string()),
-            }
-        }
-        problems.or(SettingsUpdate {
-            tunnel: root.at("tunnel").choice(&tunnels),
-            subnet,
-            port: root.at("port").whole(u16::MAX.into()),
-            mtu: root.at("mtu").whole(u16::MAX.into()),
-        })
-    }
-
-    fn apply_to(&self, current: Option<Settings>) -> Settings {
-        let defaults = Settings::new(self.tunnel.unwrap_or(Tunnel::WireGuard));
-        let current = current.unwrap_or(defaults);
-        Settings {
-            tunnel: self.tunnel.unwrap_or(current.tunnel),
-            subnet: self.subnet.unwrap_or(current.subnet),
-            port: self.port.unwrap_or(current.port),
-            mtu: self.mtu.unwrap_or(current.mtu),
-        }
-    }
-}
-
-/// Finds an address in `subnet` that a master, a scheduler or an agent has. `servers` are written
-/// as `host:port`.
-///
-/// Hosts check their own routes too, but that misses a peer which they reach by the default route.
-fn host_within(subnet: Subnet, services: &Services, servers: &[String]) -> Option<Ipv4Addr> {
-    let mut addresses = Vec::new();
-    for server in servers {
-        addresses.extend(server.rsplit_once(':').and_then(|(host, _)| ipv4(host)));
-    }
-    for host in services.network().hosts().values() {
-        addresses.extend(ipv4(&host.address));
-    }
-    for app in services.apps(&PathId::root()) {
-        let tasks = app.tasks.values();
-        addresses.extend(tasks.filter_map(|task| ipv4(&task.agent.hostname)));
-    }
-    addresses.into_iter().find(|one| subnet.contains(*one))
+fn read_settings(body: &Value) -> Result<NetworkSettings, marathon::Error> {
+    let problems = Problems::default();
+    let root = problems.root(body).required();
+    root.object();
+    problems.or(NetworkSettings {
+        tunnel: root.at("tunnel").text().map(str::to_owned),
+        subnet: root.at("subnet").text().map(str::to_owned),
+        port: root.at("port").whole(u16::MAX.into()),
+        mtu: root.at("mtu").whole(u16::MAX.into()),
+    })
 }
 
 pub async fn enable(call: &Call) -> Answer {
-    call.require_cluster_change("enable or change the cluster network")?;
-    call.require_host_services()?;
-    let update = call.body(SettingsUpdate::read).await?;
-    let instance = &call.api.instance;
-    let mut servers = vec![instance.address().to_owned()];
-    servers.extend(instance.status().master);
-    servers.extend(call.api.settings.master.split(',').map(str::to_owned));
-    let prepare = move |services: &Services, _| {
-        let current = services.network().settings().copied();
-        let settings = update.apply_to(current);
-        if current.map(|one| one.subnet) != Some(settings.subnet)
-            && settings.validate().is_ok()
-            && let Some(address) = host_within(settings.subnet, services, &servers)
-        {
-            let text = format!(
-                "The subnet {} contains {address}, which is the address of a host of this cluster. \
-                 Choose a range that your network does not use, with `--subnet`.",
-                settings.subnet
-            );
-            let problems = vec![Problem::new("/subnet", text)];
-            return Err(Err(tepui_services::Error::Invalid(problems)));
-        }
-        Ok(Request::Routing(RoutingRequest::SetNetwork(Some(settings))))
-    };
-    instance.ask_prepared(prepare).await??;
+    let mut change = change(call, &call.body(read_settings).await?)?;
+    // This route promises that every omitted field keeps its value.
+    change.keeps_default_port = true;
+    setup::apply_now(call, SetupChange::EnableNetwork(change)).await?;
     show(call).await
 }
 
 pub async fn disable(call: &Call) -> Answer {
-    call.require_cluster_change("disable the cluster network")?;
-    // Store nothing in a cluster that has never used the network.
-    let read = call.read(|services, _| services.network().settings().is_some());
-    if read.await? {
-        call.route(RoutingRequest::SetNetwork(None)).await?;
-    }
+    setup::apply_now(call, SetupChange::DisableNetwork).await?;
     show(call).await
 }
 
 /// Takes a host off the network. `wanted` is its name, its address or its subnet.
 pub async fn forget(call: &Call, wanted: &str) -> Answer {
-    let quoted = tepui_http::excerpt(wanted);
-    call.require_cluster_change(&format!("forget the host {quoted} of the cluster network"))?;
-    let hosts = call.read(Services::network_hosts).await?;
-    let mut subnets = Vec::new();
-    for host in hosts {
-        if host.hostname.eq_ignore_ascii_case(wanted)
-            || host.address == wanted
-            || wanted.parse::<Subnet>() == Ok(host.subnet)
-        {
-            subnets.push(host.subnet);
-        }
-    }
-    match subnets[..] {
-        [subnet] => call.route(RoutingRequest::ForgetHost(subnet)).await?,
-        [] => {
-            return Err(Error::not_found(format!(
-                "No host on the cluster network has the name, address or subnet '{quoted}'. \
-                 `tepui network` lists the hosts."
-            )));
-        }
-        [first, ..] => {
-            let message = format!(
-                "{} hosts have the name or address '{quoted}'. Give the subnet instead, such as \
-                 {first}.",
-                subnets.len()
-            );
-            return Err(Error::new(StatusCode::CONFLICT, message));
-        }
-    }
+    setup::apply_now(call, SetupChange::ForgetHost(wanted.into())).await?;
     show(call).await
 }
 

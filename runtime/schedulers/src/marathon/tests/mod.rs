@@ -12,6 +12,7 @@ mod refusals;
 mod requests;
 mod rights;
 mod routing;
+mod setup;
 
 use crate::marathon::Settings;
 use axum::Router;

@@ -2,10 +2,7 @@
 
 use super::volume::{app_id, name};
 use tepui_api::schedulers::storage;
-use tepui_services::{
-    Availability, Backup, BackupOrigin, BackupStatus, BackupView, PathId, PlaceView, RecoveryView,
-    Repository,
-};
+use tepui_services::{Availability, Backup, BackupOrigin, BackupStatus, BackupView, Repository};
 
 pub fn backup(backup: &Backup) -> storage::Backup {
     let origin = match backup.origin {
@@ -60,24 +57,5 @@ pub fn status(status: &BackupStatus) -> storage::BackupStatus {
         warning: status.warning.clone(),
         tested: status.is_tested,
         test_passed_at: status.test_passed_at.map(Into::into),
-    }
-}
-
-pub fn place(place: PlaceView, recovery: Option<RecoveryView>) -> storage::BackupPlace {
-    let missing_hosts = recovery.as_ref().map_or(0, |one| one.missing_hosts);
-    let pending = recovery.into_iter().flat_map(|recovery| recovery.pending);
-    let pending = pending.map(|one| storage::PendingRestore {
-        name: one.owner.shown(),
-        failure: one.failure,
-    });
-    storage::BackupPlace {
-        url: Some(place.url.to_string()),
-        state_saved_at: place.state_saved_at.map(Into::into),
-        saving: place.is_saving,
-        read_only: place.is_read_only,
-        failure: place.failure.map(|failure| failure.why),
-        unscheduled: place.unscheduled.iter().map(PathId::shown).collect(),
-        missing_hosts,
-        restoring: pending.collect(),
     }
 }
