@@ -58,7 +58,7 @@ pub enum ErrorCode {
     SchedulerUnreachable,
     /// No master leads.
     NoLeader,
-    /// The leader is changing, unreachable or busy. Try again.
+    /// The leader is changing, unreachable or busy, or a scheduler awaits its upgrade. Try again.
     Unavailable,
     /// Any other error. A client also reads the codes of later releases as this one.
     #[serde(other)]

@@ -1,4 +1,4 @@
-//! Explains the errors with which a server of an earlier release rejects a newer request.
+//! Explains the errors with which a master of an earlier release rejects a newer request.
 
 use crate::text::{cut, plain};
 use tepui_api::error::{ErrorCode, unknown_name};
@@ -20,7 +20,7 @@ pub fn explain(server: &str, cause: ErrorCode, error: &str) -> Option<String> {
     };
     Some(format!(
         "{server} does not support {unsupported}, probably because it runs an earlier release. \
-         Upgrade all masters and schedulers first."
+         Upgrade all masters first."
     ))
 }
 

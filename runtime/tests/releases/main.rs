@@ -42,6 +42,11 @@ fn previous() -> PathBuf {
     std::fs::canonicalize(path).unwrap()
 }
 
+/// Whether [`previous`] really is another release.
+fn has_previous() -> bool {
+    std::env::var_os("TEPUI_FORMER").is_some()
+}
+
 /// The directory with the frozen releases.
 fn releases() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/releases")

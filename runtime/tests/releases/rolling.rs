@@ -1,7 +1,7 @@
 //! Tests upgrading a running cluster one process at a time, and then downgrading it again.
 
 use crate::nodes::{AGENTS, MASTERS, Nodes, SCHEDULERS, STANDBYS, comes_true};
-use crate::{current, previous, probe};
+use crate::{current, has_previous, previous, probe};
 use std::fs;
 use std::path::Path;
 
@@ -43,12 +43,31 @@ status 200 GET <agent-1|agent-2> /metrics/snapshot => /slave~1registered=1.0
 status 200 GET master-1 /slaves => /slaves/0/active=true /slaves/1/active=true
 status 200 GET <service-1|service-2> /v2/apps/web => /app/tasksHealthy=2
 status 200 GET service-1 /v2/apps/db => /app/tasksRunning=1
-status 0 tepui volumes /db --json => /0/id="@volume@" /0/state="used"
-status 0 tepui volumes /early --json => /0/state="kept"
-status 0 tepui exec @db@ -- grep -q db data/name
 status 200 GET service-1 /v2/deployments/@deployment@
 status 200 GET <cron-1|cron-2> /scheduler/job/step => /successCount=@steps@ /errorCount=0
 "#;
+
+/// More such probes, which need schedulers that the leading master can use.
+const SERVED: &str = r#"
+status 200 GET <master-1|master-2|master-3> /tepui/v1/<apps|jobs>
+status 0 tepui volumes /db --json => /0/id="@volume@" /0/state="used"
+status 0 tepui volumes /early --json => /0/state="kept"
+status 0 tepui exec @db@ -- grep -q db data/name
+"#;
+
+/// Probes for upgraded masters whose schedulers all run the previous release.
+const OUTDATED: &str = r#"
+status 503 GET <master-1|master-2|master-3> /tepui/v1/<apps|jobs> => /code="unavailable"
+status 503 POST master-1 /tepui/v1/change {"do": "scale", "app": "/web", "instances": 0}
+status 4 tepui apps
+status 3 tepui check app_short
+"#;
+
+/// The commands that the manual and the recipes run between two hosts.
+const WATCHED: &str = "
+status 0 tepui <status|masters|agents>
+status 0 tepui check no_leader
+";
 
 /// The script that runs at each step of the rolling upgrade, while different releases run side by
 /// side. It causes the masters, the agents and both schedulers to store new data.
@@ -58,7 +77,6 @@ status 200 POST service-1 /v2/deployments/@deployment@/pause
 status 200 POST service-1 /v2/deployments/@deployment@/resume
 status 201 POST service-1 /v2/apps {"id": "/step-@steps@", "cmd": "sleep 900", "cpus": 0.01,
   "mem": 32}
-change 0 tepui run --job step --yes
 status 200 GET service-1 /v2/apps/step-@steps@ => /app/tasksRunning=1 /app/tasks/0/id>task-@steps@
 "#;
 
@@ -103,6 +121,22 @@ fn take_back(nodes: &mut Nodes, apps: &[&str]) {
     }
 }
 
+/// Checks what the current release's commands report while the `upgraded` nodes run it. Returns
+/// whether any leading master serves apps and jobs.
+fn check_api(nodes: &mut Nodes, upgraded: &[&str]) -> bool {
+    nodes.client = current().to_owned();
+    run(nodes, WATCHED);
+    let has_new_schedulers = STANDBYS.iter().all(|name| upgraded.contains(name));
+    if upgraded.is_empty() || has_new_schedulers || !has_previous() {
+        run(nodes, "status 0 tepui check app_short");
+        return true;
+    }
+    if upgraded == MASTERS {
+        run(nodes, OUTDATED);
+    }
+    false
+}
+
 #[test]
 fn a_rolling_upgrade_and_back_loses_and_restarts_nothing() {
     let previous: &Path = &previous();
@@ -117,7 +151,10 @@ fn a_rolling_upgrade_and_back_loses_and_restarts_nothing() {
     keep_volume(&mut nodes, "early");
     run(&mut nodes, SETTLED);
 
-    let order = [&MASTERS[..], &AGENTS, &SCHEDULERS, &STANDBYS].concat();
+    run(&mut nodes, SERVED);
+
+    // The standby instances come first, and must take over without anybody stopping the leaders.
+    let order = [&MASTERS[..], &STANDBYS, &AGENTS, &SCHEDULERS].concat();
     let forth = order.iter().map(|name| (*name, current()));
     let back = order.iter().rev().map(|name| (*name, previous));
     let steps = Vec::from_iter(forth.chain(back));
@@ -126,10 +163,22 @@ fn a_rolling_upgrade_and_back_loses_and_restarts_nothing() {
         nodes.stop(&[name]);
         nodes.start(&[name], binary);
         run(&mut nodes, SETTLED);
-        // Each release's commands are also run against the other release's masters.
-        nodes.client = [previous, current()][done % 2].to_owned();
+        let upgraded = &order[..(done + 1).min(steps.len() - done - 1)];
+        let is_served = check_api(&mut nodes, upgraded);
+        // The previous release's commands also work with upgraded masters.
+        let has_new_masters = upgraded.len() >= MASTERS.len();
+        nodes.client = match has_new_masters && done % 2 == 1 {
+            true => current().to_owned(),
+            false => previous.to_owned(),
+        };
         let count = (done + 1).to_string();
         nodes.variables.insert("steps".into(), count);
+        if is_served {
+            run(&mut nodes, SERVED);
+            run(&mut nodes, "change 0 tepui run --job step --yes");
+        } else {
+            run(&mut nodes, "change 204 PUT cron-1 /scheduler/job/step");
+        }
         run(&mut nodes, STEP);
         if done + 1 == order.len() {
             // Let the current release retain a volume, to check that the previous release finds it

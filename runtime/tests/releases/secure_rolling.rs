@@ -1,7 +1,7 @@
 //! Tests upgrading a secure cluster one host at a time, and then downgrading it again.
 
-use crate::nodes::{MASTER_HOSTS, MASTERS, Nodes};
-use crate::{current, previous, probe, releases};
+use crate::nodes::{MASTER_HOSTS, MASTERS, Nodes, comes_true};
+use crate::{current, has_previous, previous, probe, releases};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -22,6 +22,12 @@ change 0 tepui join 127.0.0.1:5050 @join@ --ip 127.0.0.@host@ --work_dir host-@h
 
 const HAS_JOINED: &str = "
 status 0 tepui agents --json --state in-use --until count=@host@ --timeout 2s
+";
+
+const HAVE_JOINED: &str = "
+status 0 tepui masters list --json => /0/masters/0/answers=true /0/masters/1/answers=true
+  /0/masters/2/answers=true
+status 0 tepui agents --json --state in-use --until count=3 --timeout 2s
 ";
 
 const WEB: &str = r#"{"id": "/shop/web", "instances": 3, "cpus": 0.1, "mem": 32,
@@ -48,11 +54,8 @@ status 0 tepui apps /shop/web --json => /0/instances/0/id>web-0 /0/instances/1/i
   /0/instances/2/id>web-2
 "#;
 
-/// Probes that pass once all hosts are back, and nothing was lost or restarted.
+/// Probes that pass once the schedulers are back, if nothing was lost or restarted.
 const SETTLED: &str = r#"
-status 0 tepui masters list --json => /0/masters/0/answers=true /0/masters/1/answers=true
-  /0/masters/2/answers=true
-status 0 tepui agents --json --state in-use --until count=3 --timeout 2s
 status 0 tepui tasks <@db@|@long@|@web-0@|@web-1@|@web-2@> --json => /0/state="TASK_RUNNING"
 status 0 tepui apps /shop/web --json => /0/app/running=3
 status 0 tepui volumes /shop/db --json => /0/id="@volume@" /0/task_id="@db@"
@@ -122,6 +125,7 @@ fn create(binary: &Path) -> Nodes {
     nodes.variables.insert("place".into(), place);
     nodes.variables.insert("steps".into(), "0".into());
     run(&mut nodes, WORKLOAD);
+    run(&mut nodes, HAVE_JOINED);
     run(&mut nodes, SETTLED);
     nodes
 }
@@ -130,7 +134,46 @@ fn replace(nodes: &mut Nodes, host: &'static str, binary: &Path) {
     println!("{host} becomes {}", binary.display());
     nodes.stop(&[host]);
     nodes.start(&[host], binary);
+    run(nodes, HAVE_JOINED);
     run(nodes, SETTLED);
+}
+
+/// Runs the two upgraded hosts without their schedulers, so that an upgraded master leads beside
+/// the last host's old ones. Those refuse a team's unknown request as if it lacked a permission.
+fn separate_schedulers(nodes: &mut Nodes, previous: &Path) {
+    let [upgraded @ .., old] = MASTER_HOSTS;
+    let mut files = Vec::new();
+    for host in upgraded {
+        let path = nodes.directory().join(host).join("node.toml");
+        let whole = fs::read_to_string(&path).unwrap();
+        let is_kept = |table: &&str| !table.starts_with("service]") && !table.starts_with("cron]");
+        let tables = Vec::from_iter(whole.split("\n[").filter(is_kept));
+        fs::write(&path, tables.join("\n[")).unwrap();
+        files.push((host, path, whole));
+        nodes.stop(&[host]);
+        nodes.start(&[host], current());
+        run(nodes, HAVE_JOINED);
+    }
+    nodes.stop(&[old]);
+    run(nodes, "status 0 tepui check no_leader");
+    nodes.start(&[old], previous);
+    for list in ["apps", "jobs"] {
+        let mut command = nodes.command(current());
+        command
+            .arg(list)
+            .env("TEPUI_TOKEN", &nodes.variables["shop"]);
+        let mut said = String::new();
+        let is_explained = comes_true(|| {
+            said = String::from_utf8(command.output().unwrap().stderr).unwrap();
+            said.contains("runs an earlier release than the master")
+        });
+        assert!(is_explained, "{said}");
+    }
+    for (host, path, whole) in files {
+        run(nodes, HAVE_JOINED);
+        fs::write(path, whole).unwrap();
+        replace(nodes, host, current());
+    }
 }
 
 fn use_new_features(nodes: &mut Nodes, features: &[&str]) {
@@ -154,12 +197,16 @@ fn a_secure_rolling_upgrade_and_back_loses_and_restarts_nothing() {
     let back = MASTER_HOSTS.map(|host| (host, previous));
     let steps = Vec::from_iter(forth.into_iter().chain(back.into_iter().rev()));
     for (count, (host, binary)) in (1..).zip(&steps) {
+        // The previous release's commands work with masters of either release. The current ones
+        // need an upgraded leader.
+        nodes.client = previous.to_owned();
         replace(&mut nodes, host, binary);
+        if count == MASTER_HOSTS.len() - 1 && has_previous() {
+            separate_schedulers(&mut nodes, previous);
+        }
         if count == MASTER_HOSTS.len() {
             use_new_features(&mut nodes, &NEW_FEATURES[..1]);
         }
-        // Each release's commands are also run against the other release's hosts.
-        nodes.client = [current(), previous][count % 2].to_owned();
         let count = count.to_string();
         write(&nodes, "app.json", &STEP_APP.replace("@steps@", &count));
         nodes.variables.insert("steps".into(), count);

@@ -63,6 +63,8 @@ pub enum Refusal {
     SchedulerUnreachable(String),
     /// The leader is new, and a scheduler with this API has not subscribed to it yet.
     AwaitsScheduler(Api),
+    /// The leading instance of the scheduler with this name runs an earlier release.
+    OutdatedScheduler(Api, String),
     NoLeader,
     /// The leader did not apply a change. Holds the reason.
     Rejected(String),
@@ -102,6 +104,7 @@ impl Refusal {
             Refusal::NoScheduler(..) => ErrorCode::NoScheduler,
             Refusal::SchedulerUnreachable(_) => ErrorCode::SchedulerUnreachable,
             Refusal::NoLeader | Refusal::AwaitsScheduler(_) => ErrorCode::NoLeader,
+            Refusal::OutdatedScheduler(..) => ErrorCode::Unavailable,
             Refusal::Rejected(_) => ErrorCode::Rejected,
             Refusal::Unauthenticated => ErrorCode::SchedulerPasswordRequired,
             Refusal::Denied(..)
@@ -174,6 +177,13 @@ impl Refusal {
                     api.things()
                 );
                 error(&text).with_next("Try again in a few seconds.")
+            }
+            Refusal::OutdatedScheduler(api, name) => {
+                let text = format!("The scheduler {name} runs an earlier release than the master.");
+                error(&text).with_next(&format!(
+                    "Upgrade an instance of `{}`, which then takes over. Tasks keep running.",
+                    api.command()
+                ))
             }
             Refusal::NoLeader => error("There is no leader.").with_next(&format!(
                 "{}. Tasks keep running, but nothing can be shown or changed.",

@@ -5,6 +5,7 @@
 //! given the same replies.
 
 use super::absent::{absent_schedulers, is_early};
+use super::protocol::STATUS_OUTDATED;
 use crate::answer::{Context, Given, Refusal, Stop};
 use crate::error::{ErrorCode, InvalidField};
 use crate::model::{Cluster, Framework, FrameworkState};
@@ -370,7 +371,13 @@ impl<'a> Connection<'a> {
             let failed = |why| {
                 Refusal::SchedulerUnreachable(format!("{name} does not answer: {why}. {next}"))
             };
-            reply.as_ref().map_err(failed)
+            match reply.as_ref().map_err(failed)? {
+                reply if reply.status == STATUS_OUTDATED => {
+                    let api = self.framework.api.unwrap_or(Api::Marathon);
+                    Err(Refusal::OutdatedScheduler(api, name.to_string()))
+                }
+                reply => Ok(reply),
+            }
         });
         Ok(replies.collect::<Result<_, Refusal>>()?)
     }

@@ -25,6 +25,13 @@ pub const APPLY: &str = "apply";
 /// The parameter that holds a [`Question`].
 pub const QUESTION: &str = "q";
 
+/// The header with which a scheduler marks each response below [`PREFIX`], even a refusal by its
+/// gate. The value is its [`tepui_core::wire::VERSION`].
+pub const VERSION_HEADER: &str = "x-tepui-protocol";
+
+/// The status that the master's client gives to the reply of a scheduler of an earlier release.
+pub const STATUS_OUTDATED: u16 = 426;
+
 /// A request that only reads.
 pub trait Question: Serialize + DeserializeOwned {
     /// The last part of its path.
@@ -92,6 +99,30 @@ impl Call {
         self.path.strip_prefix(PREFIX) == Some(APPLY)
     }
 
+    /// Whether the response to this call shows that the scheduler runs an earlier release.
+    /// `version` is the value of its [`VERSION_HEADER`].
+    #[must_use]
+    pub fn is_unknown_to(&self, status: u16, version: Option<u16>) -> bool {
+        // A gate refuses an unknown path with 403, unless the caller is an administrator.
+        let is_refused = matches!(status, 403 | 404);
+        let is_current = version.is_some_and(|version| version >= tepui_core::wire::VERSION);
+        self.path.starts_with(PREFIX) && is_refused && !is_current
+    }
+
+    /// Whether the scheduler contacts a CA or a storage server before it responds to this call.
+    #[must_use]
+    pub fn is_slow(&self) -> bool {
+        let is_slow = |change: &Change| {
+            matches!(
+                change,
+                Change::EnableAcme(_) | Change::EnableBackups(_) | Change::DisableBackups {}
+            )
+        };
+        self.applies()
+            && serde_json::from_str::<Order>(&self.body)
+                .is_ok_and(|order| order.changes.iter().any(is_slow))
+    }
+
     /// The timeline's sentence about this call, if it has changed something.
     #[must_use]
     pub fn event(&self, reply: &Reply) -> Option<String> {
@@ -122,4 +153,23 @@ impl Connection<'_> {
         reply.check_group()?;
         Ok(reply.read()?)
     }
+}
+
+#[test]
+fn only_a_refusal_without_the_version_comes_from_an_earlier_release() {
+    use tepui_core::wire::{PREVIOUS, VERSION};
+    let call = Call::question(&super::network::ShowNetwork);
+    for (status, version, expected) in [
+        (404, None, true),
+        (403, None, true),
+        (403, Some(PREVIOUS), true),
+        (403, Some(VERSION), false),
+        (404, Some(VERSION), false),
+        // The client must still be asked for the password, or to wait for a leader.
+        (401, None, false),
+        (503, None, false),
+    ] {
+        assert_eq!(call.is_unknown_to(status, version), expected, "{status}");
+    }
+    assert!(!Call::get("/ping".into()).is_unknown_to(404, None));
 }

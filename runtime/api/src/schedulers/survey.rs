@@ -144,6 +144,7 @@ impl Survey {
                 });
             }
             Err(Stop::Refused(Refusal::Unauthenticated)) => "requires a password",
+            Err(Stop::Refused(Refusal::OutdatedScheduler(..))) => "must be upgraded",
             Err(_) => "has not responded",
         };
         let things = api.things();

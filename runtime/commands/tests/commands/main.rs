@@ -12,6 +12,7 @@ mod rollouts;
 mod routing;
 mod schedulers;
 mod sessions;
+mod setup;
 mod top;
 mod waits;
 mod world;

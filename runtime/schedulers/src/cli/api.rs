@@ -5,8 +5,10 @@ use super::SERVICE;
 use super::flags::{InstanceFlags, Kind};
 use crate::instance::{Hosted, Instance, Refuse};
 use crate::{chronos, marathon};
+use axum::extract::Request;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, header};
+use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Router};
@@ -15,7 +17,9 @@ use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::os::fd::AsFd;
 use std::time::Duration;
+use tepui_api::schedulers::protocol;
 use tepui_core::invariant::{self, Cost};
+use tepui_core::wire;
 use tepui_http::secure::Expect;
 use tepui_http::server::Routes;
 use tepui_process::access::{Gate, Need};
@@ -108,11 +112,23 @@ pub(super) fn served<L: Hosted>(
     names.allow(&flags.allowed_hosts);
     Served {
         // `with_state` finalizes the routes once. Without it, axum would do that for every request.
-        router: router.with_state(()),
+        router: router.layer(from_fn(mark_version)).with_state(()),
         guard: Guard::new(names, false),
         connections: Connections::new(connections_max()),
         head_bytes_max: tepui_http::server::HEAD_BYTES_MAX,
     }
+}
+
+/// Lets the masters tell a refusal by this scheduler from one by an earlier release, which does not
+/// have the path.
+async fn mark_version(request: Request, next: Next) -> Response {
+    let is_of_masters = request.uri().path().starts_with(protocol::PREFIX);
+    let mut response = next.run(request).await;
+    if is_of_masters {
+        let headers = response.headers_mut();
+        headers.insert(protocol::VERSION_HEADER, wire::VERSION.into());
+    }
+    response
 }
 
 fn need_of_cron(head: &Parts) -> Option<Need> {

@@ -129,12 +129,30 @@ fn apps_keep_running_and_restart_with_their_data_and_environment() {
 
     upgrade(&mut cluster.masters[0]);
     cluster.until_agents();
+    until("the master asks for an upgraded scheduler", || {
+        let errors = String::from_utf8(cluster.run(0, &["apps"]).stderr).unwrap();
+        errors.contains("Upgrade an instance of").then_some(())
+    });
+    let status = cluster.says(0, &["status"]);
+    assert!(status.contains("runs an earlier release"), "{status}");
+    // The old instance keeps running, and forwards requests once the new one has taken over.
+    let address = free_address();
+    let mut standby = tepui();
+    standby.args(["service", "--mesos_role=services", "--task_min_uptime=0"]);
+    let (_, port) = address.split_once(':').unwrap();
+    standby.args([&cluster.master_flag(), &format!("--http_port={port}")]);
+    let mut standby = Node::new(standby, &address, &cluster.path("standby"));
+    standby.start();
+    let until_served = |cluster: &Cluster| {
+        until("an upgraded scheduler leads", || {
+            cluster.run(0, &["apps"]).status.success().then_some(())
+        });
+    };
+    until_served(&cluster);
     upgrade(&mut cluster.agents[0]);
     cluster.until_agents();
     upgrade(&mut service);
-    until("the masters find the scheduler", || {
-        cluster.run(0, &["apps"]).status.success().then_some(())
-    });
+    until_served(&cluster);
     for (app, (reported, task_id)) in apps.iter().zip(&before) {
         assert_eq!(task_of(&service, app), *task_id);
         let file = cluster.path("app.json");

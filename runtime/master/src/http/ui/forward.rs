@@ -2,6 +2,7 @@
 
 use super::UiRequest;
 use super::audit::PASSED_ON;
+use super::schedulers::TIMEOUT_SLOW;
 use crate::http::leader::{Leader, LeaderView};
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderName, Request, StatusCode, header};
@@ -112,7 +113,12 @@ pub async fn pass_on(view: &Leader, leader: &MasterInfo, asked: &UiRequest) -> R
     };
     let mut leaders = view.subscribe();
     let same = LeaderView::Other(leader.clone());
-    let mut answer = Box::pin(tokio::time::timeout(TIMEOUT, answer));
+    // A change may make the leader wait for a slow scheduler.
+    let timeout = match asked.head.uri.path().ends_with("/change") {
+        true => TIMEOUT_SLOW + Duration::from_secs(5),
+        false => TIMEOUT,
+    };
+    let mut answer = Box::pin(tokio::time::timeout(timeout, answer));
     let answer = tokio::select! {
         biased;
         answer = &mut answer => answer,

@@ -13,6 +13,7 @@ use axum::body::Bytes;
 use axum::http::{HeaderMap, HeaderValue, Request, header};
 use http_body_util::{BodyExt, Full, Limited};
 use std::time::Duration;
+use tepui_api::schedulers::protocol::{STATUS_OUTDATED, VERSION_HEADER};
 use tepui_api::schedulers::{Call, Calls, Reply};
 use tepui_process::access::Caller;
 use tepui_process::http::client;
@@ -21,6 +22,10 @@ use tokio::sync::Semaphore;
 /// The timeout for one batch of calls. A page needs up to three batches, and a follower that
 /// forwarded the request waits for 30 s.
 const TIMEOUT: Duration = Duration::from_secs(9);
+
+/// The timeout for a call that waits for a server outside the cluster. The scheduler gives that
+/// server a minute.
+pub(super) const TIMEOUT_SLOW: Duration = Duration::from_secs(65);
 
 /// The timeout for optional calls. It is short, because the overview matters most when something is
 /// down.
@@ -55,6 +60,7 @@ pub(crate) async fn call(
     let calling = tepui_spawn::spawn(async move {
         let timeout = match calls.is_optional {
             true => TIMEOUT_OPTIONAL,
+            false if calls.calls.iter().any(Call::is_slow) => TIMEOUT_SLOW,
             false => TIMEOUT,
         };
         let end = tokio::time::Instant::now() + timeout;
@@ -127,9 +133,15 @@ pub(super) async fn send_to(
         .into_parts();
     let body = Limited::new(body, BYTES_MAX).collect().await;
     let body = body.map_err(|error| format!("cannot read the answer of {address}: {error}"))?;
+    let version = head.headers.get(VERSION_HEADER);
+    let version = version.and_then(|version| version.to_str().ok()?.parse().ok());
+    let mut status = head.status.as_u16();
+    if matches!(expect, client::Expect::Scheduler) && call.is_unknown_to(status, version) {
+        status = STATUS_OUTDATED;
+    }
     let total = head.headers.get("x-total-count");
     Ok(Reply {
-        status: head.status.as_u16(),
+        status,
         total: total.and_then(|total| total.to_str().ok()?.parse().ok()),
         body: body.to_bytes().into(),
     })
