@@ -52,7 +52,7 @@ pub enum Command {
     /// Changes volumes or backups. Only a recovery defines something: the app of its volumes.
     Volumes(super::VolumeChange),
     /// Changes the cluster network, a load balancer, the ACME account or the place for backups.
-    Setup(SetupChange),
+    Setup(Box<SetupChange>),
 }
 
 /// When changes may cancel the deployments that lock their apps. A rollback always may.

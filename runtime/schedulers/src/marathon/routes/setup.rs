@@ -82,7 +82,7 @@ fn admit(call: &Call, change: SetupChange) -> Result<(Intent, Arc<Rights>), Erro
         _ => {}
     }
     let rights = Arc::new(call.caller.rights().clone());
-    Ok((Command::Setup(change).into(), rights))
+    Ok((Command::Setup(Box::new(change)).into(), rights))
 }
 
 pub async fn plan(call: &Call, pending: &Pending) -> Result<Plan, Error> {
