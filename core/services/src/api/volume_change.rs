@@ -25,7 +25,8 @@ pub const CHANGED_VOLUMES_MAX: usize = 10_000;
 #[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum VolumeChange {
     /// Attaches the detached `volumes` in place of the attached volumes `replace`. If that is
-    /// empty, the scheduler chooses them. `agents` describes [`crate::Services::agents_to_recover`].
+    /// empty, the scheduler chooses them. `agents` has the masters' reports about
+    /// [`crate::Services::agents_to_recover`].
     TakeBack {
         owner: PathId,
         volumes: BTreeSet<Arc<str>>,

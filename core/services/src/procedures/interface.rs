@@ -277,7 +277,8 @@ impl Procedures {
             ProcedureControl::Abandon if !record.common.is_running() => return Ok(&record.common),
             ProcedureControl::Cancel | ProcedureControl::Abandon if record.has_swapped() => {
                 format!(
-                    "the operation {id} cannot be cancelled, because {} already has the new volume.{}",
+                    "the operation {id} cannot be cancelled, because {} already has the new \
+                 volume.{}",
                     record.subject(),
                     record.way_back()
                 )

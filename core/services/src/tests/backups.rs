@@ -481,3 +481,29 @@ fn an_expired_backup_stays_if_the_newer_ones_are_lost_before_its_host_returns() 
     site.run(8);
     assert!(site.files.contains_key(&first.label.id) && site.listed().contains(&first));
 }
+
+#[test]
+fn backups_are_deleted_together_and_only_with_their_own_app() {
+    let mut site = Site::with(&["other"]);
+    site.pass(HOUR);
+    let ids = site.listed().into_iter().map(|one| one.label.id.clone());
+    let ids = Vec::from_iter(ids);
+    assert_eq!(ids.len(), 2);
+    let mut delete = |owner, backups: &[Arc<str>]| {
+        let change = VolumeChange::DeleteBackups {
+            owner: path(owner),
+            backups: backups.iter().cloned().collect(),
+        };
+        let request = Request::apply(Command::Volumes(change).into());
+        site.host.bench.request(request)
+    };
+    assert!(delete("/other", &ids).is_err());
+    assert!(delete("/db", &[ids[0].clone(), "unknown".into()]).is_err());
+    let Ok(Reply::Applied(plan)) = delete("/db", &ids) else {
+        panic!("the refused requests have deleted nothing");
+    };
+    let none_left = VolumeEffect::KeepBackups(0);
+    assert_eq!(plan.volume_effects().last(), Some(&none_left));
+    let all = site.host.bench.services.backups();
+    assert!(all.iter().all(|view| view.deletion.is_some()));
+}

@@ -1,5 +1,6 @@
 //! Persistent volumes.
 
+mod changes;
 mod defaults;
 
 use super::*;

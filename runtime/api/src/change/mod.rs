@@ -97,8 +97,19 @@ pub enum Change {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         named: bool,
         volumes: String,
+        /// The attached volumes to replace, if the app has more than are recovered.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        replace: Vec<String>,
     },
-    /// Delete detached volumes. Their ids are separated by commas.
+    /// Detach a volume that no task uses, and keep it until it is deleted.
+    SetAside {
+        app: String,
+        /// Whether `app` is the full name of a named volume.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        named: bool,
+        volume: String,
+    },
+    /// Delete volumes that no task uses: all of them, or none. Their ids are separated by commas.
     DeleteVolumes {
         app: String,
         /// Whether `app` is the full name of a named volume.
@@ -204,6 +215,35 @@ pub enum Change {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         mounted_by: Option<String>,
     },
+    /// Read the backups with these full ids, to find damage.
+    VerifyBackups { backups: Vec<String> },
+    /// Delete the backups with these full ids: all of them, or none.
+    DeleteBackups {
+        app: String,
+        /// Whether `app` is the full name of a named volume.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        named: bool,
+        backups: Vec<String>,
+    },
+    /// Start an operation that restores the newest backup into a spare volume, and checks it.
+    TestRestore {
+        app: String,
+        /// Whether `app` is the full name of a named volume.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        named: bool,
+        /// As for `move-volume`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        id: Option<String>,
+    },
+    /// Undo an operation about volumes.
+    CancelOperation {
+        operation: String,
+        /// For a conversion whose agent does not respond: gives up undoing it.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        abandon: bool,
+    },
+    /// Tell an operation that the client is still uploading its file, or has finished.
+    ReportUpload { operation: String, finished: bool },
     /// Reset the launch backoff after failures.
     ResetDelay { app: String },
     /// Stop a deployment and redeploy the previous definitions.
@@ -382,13 +422,14 @@ impl Change {
         }
     }
 
-    const fn starts_operation(&self) -> bool {
+    pub(crate) const fn starts_operation(&self) -> bool {
         matches!(
             self,
             Change::MoveVolume { .. }
                 | Change::RestoreVolume { .. }
                 | Change::ImportVolume { .. }
                 | Change::ConvertVolume { .. }
+                | Change::TestRestore { .. }
         )
     }
 
@@ -398,6 +439,9 @@ impl Change {
         match self {
             Change::TakeBack { named, .. }
             | Change::BackUp { named, .. }
+            | Change::SetAside { named, .. }
+            | Change::DeleteBackups { named, .. }
+            | Change::TestRestore { named, .. }
             | Change::DeleteVolumes { named, .. }
             | Change::MoveVolume { named, .. }
             | Change::RestoreVolume { named, .. }
@@ -423,8 +467,10 @@ impl Change {
             | Change::Disable { .. }
             | Change::Enable { .. }
             | Change::DeleteJob { .. } => Verb::UpdateJobs,
-            _ if self.starts_operation() => Verb::ManageData,
             _ if words::routing::takes(self) => Verb::Administer,
+            // A requested backup replaces no other, so the permission to deploy suffices.
+            Change::BackUp { .. } => Verb::UpdateApps,
+            _ if words::volumes::takes(self) => Verb::ManageData,
             _ => Verb::UpdateApps,
         }
     }
@@ -444,6 +490,10 @@ impl Change {
             | Change::RetrySubmission { .. }
             | Change::ReleaseSubmission { .. } => Object::All,
             _ if words::routing::takes(self) => Object::All,
+            // The scheduler checks the apps of the backups, or of the operation.
+            Change::VerifyBackups { .. }
+            | Change::CancelOperation { .. }
+            | Change::ReportUpload { .. } => Object::All,
             _ if self.is_of_named_volume() => named_volumes::object(self.name()),
             _ if self.api() == Api::Marathon => Object::App(absolute(self.name())),
             _ => Object::Job(self.name().to_string()),
@@ -472,6 +522,9 @@ impl Change {
             | Change::Resume { app }
             | Change::TakeBack { app, .. }
             | Change::BackUp { app, .. }
+            | Change::SetAside { app, .. }
+            | Change::DeleteBackups { app, .. }
+            | Change::TestRestore { app, .. }
             | Change::DeleteVolumes { app, .. }
             | Change::MoveVolume { app, .. }
             | Change::RestoreVolume { app, .. }
@@ -479,6 +532,10 @@ impl Change {
             | Change::ConvertVolume { app, .. }
             | Change::ResetDelay { app } => app,
             Change::DestroyGroup { group } => group,
+            Change::VerifyBackups { backups } => backups.first().map_or("", String::as_str),
+            Change::CancelOperation { operation, .. } | Change::ReportUpload { operation, .. } => {
+                operation
+            }
             Change::Rollback { deployment } | Change::Cancel { deployment } => deployment,
             Change::RunJob { job }
             | Change::Disable { job }
@@ -509,8 +566,11 @@ impl Change {
         let list = self.api().things();
         let name = self.name();
         match (self, self.api()) {
-            (Change::All { .. }, _) => of.link(&[list], &[]),
             _ if words::routing::takes(self) => of.link(&[list], &[]),
+            (Change::All { .. } | Change::VerifyBackups { .. }, _) => of.link(&[list], &[]),
+            (Change::CancelOperation { .. } | Change::ReportUpload { .. }, _) => {
+                of.link(&["operations", name], &[])
+            }
             (Change::Rollback { .. } | Change::Cancel { .. }, _) => of.link(&["deployments"], &[]),
             (
                 Change::BackUp {
@@ -587,16 +647,6 @@ impl Change {
             Change::Promote { .. } | Change::Pause { .. } | Change::Resume { .. } => {
                 rollout::plan(self, to)
             }
-            Change::TakeBack { volumes, .. } | Change::DeleteVolumes { volumes, .. }
-                if self.is_of_named_volume() =>
-            {
-                volumes::plan_named(self, volumes, to)
-            }
-            Change::TakeBack { volumes, .. } | Change::DeleteVolumes { volumes, .. } => {
-                volumes::plan(self, volumes, to)
-            }
-            Change::BackUp { app, named, .. } => Ok(volumes::plan_backup(app, *named)),
-            _ if self.starts_operation() => data::plan(self, to, may_force),
             _ if is_root => apps::plan(&long, to, may_force),
             _ => apps::plan(&long, to, may_force).map_err(|stop| blame_id(self.name(), stop)),
         }

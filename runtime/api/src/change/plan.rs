@@ -1,7 +1,7 @@
 //! A change that is ready to be sent, with its preview.
 
 use super::differences::{in_words, settings};
-use super::{Done, NAMED, Planned, data};
+use super::{Done, NAMED, Planned};
 use crate::act::Preview;
 use crate::query::start;
 use crate::schedulers::{Call, ChangeReport, Connection, Stop};
@@ -20,8 +20,6 @@ pub(crate) struct Plan {
     pub(super) continued: Done,
     /// Whether the deployment begins paused.
     pub(super) is_paused: bool,
-    /// Whether `call` starts an operation.
-    pub(super) starts_operation: bool,
 }
 
 impl Plan {
@@ -46,7 +44,6 @@ impl Plan {
             apps: Vec::new(),
             continued: Done::default(),
             is_paused: false,
-            starts_operation: false,
         }
     }
 
@@ -86,9 +83,6 @@ impl Plan {
     pub fn carry_out(self, to: &mut Connection<'_>) -> Result<Done, Stop> {
         let done = self.call.done.clone().unwrap_or_default();
         let replies = to.ask_all([vec![self.call], self.further].concat())?;
-        if self.starts_operation {
-            data::check(replies[0])?;
-        }
         replies.iter().try_for_each(|reply| reply.check())?;
         // Ignore parse errors, because the responses to some changes have no body.
         let body: Value = replies[0].parse().unwrap_or_default();
@@ -114,7 +108,6 @@ impl Plan {
             apps: self.apps,
             run: body.get("due").map_or(Value::Null, |_| body["id"].clone()),
             submission: body.get("repeated").and_then(|_| body["id"].as_u64()),
-            operation: text("id").filter(|_| self.starts_operation),
             repeated: self.continued.repeated || body["repeated"] == true,
             data: self.planned.data,
             ..Done::default()

@@ -182,8 +182,12 @@ fn forward(
     to: &mut Connection<'_>,
 ) -> Result<Changed, Stop> {
     let ChangeRequest { change, options } = request;
+    let mut changes = change.checked_each()?;
+    for change in &mut changes {
+        change.resolve_agent(to.cluster())?;
+    }
     let order = Order {
-        changes: change.checked_each()?,
+        changes,
         force: options.force,
         start_empty: options.start_empty.clone(),
         basis: Some(options.expect.clone()).filter(|expect| !expect.is_empty()),

@@ -20,6 +20,7 @@ mod setup;
 pub mod tasks;
 #[cfg(test)]
 mod tests;
+mod volumes;
 
 pub(crate) use route::{Body, find};
 pub use route::{Handler, Method, Route, Scope, Streamed, methods};
@@ -35,7 +36,9 @@ use crate::reserve::Risks;
 use crate::rights::Verb;
 use crate::schedulers::Domains;
 use crate::schedulers::network::{Account, BackupPlace, Balancers, Network};
+use crate::schedulers::operations::OperationData;
 use crate::schedulers::queue::{Queue, SubmissionDetail};
+use crate::schedulers::storage::{Backups, Listed};
 use crate::schedulers::{Calendar, Deployment, Graph, GroupDetail, JobDetail, Rows};
 use crate::terminal::Size;
 use crate::view::{
@@ -181,6 +184,9 @@ routes! {
     /// One operation, with its notes and its result.
     get_operation = Get "operations/*" [framework]:
         ViewCluster on Operation => operations::one -> OperationRow;
+    /// The backup that an operation about volumes restores, or where it expects a file.
+    get_operation_data = Get "operations/*/data" [framework]:
+        ViewCluster on Operation => operations::data -> OperationData;
     /// Previews the cancellation of an operation. Also requires the permissions of its start.
     preview_cancellation = Get "operations/*/cancel" [framework, keep_deactivated]:
         ViewCluster on Operation => operations::preview -> Cancellation;
@@ -212,6 +218,11 @@ routes! {
     /// The place for backups outside the cluster. Requires the permission on all apps.
     get_backup_place = Get "backup-place" [framework]:
         ViewApps on All => setup::backup_place -> BackupPlace;
+    /// Lists the volumes of apps, and the copies of named volumes.
+    list_volumes = Get "volumes" [framework, after]: ViewApps on All => volumes::list -> Listed;
+    /// Lists the backups of volumes.
+    list_backups = Get "backups" [framework, name, after]:
+        ViewApps on All => volumes::backups -> Backups;
     /// Lists jobs, or their definitions.
     list_jobs = Get "jobs" [framework, q, status, offset, limit, definitions]:
         ViewJobs on All => jobs::list -> JobList;

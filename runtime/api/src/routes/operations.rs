@@ -9,7 +9,8 @@ use crate::answer::{Context, Given, Need, Refusal, ServerCall, ServerKind, Stop}
 use crate::model::{Framework, FrameworkState};
 use crate::query::start;
 use crate::rights::Verb;
-use crate::schedulers::{Api, Calls, Connection, Reply, operations};
+use crate::schedulers::operations::{ListOperations, OperationData, ShowOperationData, bounded};
+use crate::schedulers::{Api, Call, Calls, Connection, Reply};
 use crate::view::{self, List, OperationRow};
 use serde::{Deserialize, Serialize};
 use tepui_core::procedure::ProcedureId;
@@ -85,11 +86,13 @@ pub fn gather(
     selector: &str,
     id: Option<&ProcedureId>,
 ) -> Result<Gathered, Stop> {
+    let id = id.map(ProcedureId::to_string);
+    let question = ListOperations { id };
     if !selector.is_empty() {
         let mut to = Connection::to(context, Api::Marathon, selector)?;
-        let [reply] = to.ask([operations::call(id)])?;
+        let rows = to.query(&question)?;
         return Ok(Gathered {
-            rows: operations::read(reply, id, &to.scheduler().framework_id)?,
+            rows: bounded(rows, &to.scheduler().framework_id),
             left_out: Vec::new(),
             replies: 1,
         });
@@ -116,12 +119,12 @@ pub fn gather(
         }
     }
     let Some(replies) = replies(context).get(..asked.len()) else {
-        return Err(requests(&asked, id));
+        return Err(requests(&asked, &Call::question(&question)));
     };
     gathered.replies = replies.len();
     for ((framework, _), reply) in asked.into_iter().zip(replies) {
         let read = match reply {
-            Ok(reply) => operations::read(reply, id, &framework.id),
+            Ok(reply) => reply.read().map(|rows| bounded(rows, &framework.id)),
             Err(_) => Err(silent.clone()),
         };
         match read {
@@ -134,18 +137,18 @@ pub fn gather(
 
 /// A single scheduler is the default one, and gets the caller's password if it asks for that, as
 /// for the list of apps. Several are asked at once, and get none.
-fn requests(asked: &[(&Framework, &str)], id: Option<&ProcedureId>) -> Stop {
+fn requests(asked: &[(&Framework, &str)], call: &Call) -> Stop {
     if let [(_, address)] = asked {
         return Stop::Calls(Calls {
             address: (*address).to_owned(),
-            calls: vec![operations::call(id)],
+            calls: vec![call.clone()],
             is_optional: false,
         });
     }
     let calls = asked.iter().map(|(_, address)| ServerCall {
         kind: ServerKind::Scheduler,
         address: (*address).to_owned(),
-        call: operations::call(id),
+        call: call.clone(),
         is_optional: true,
     });
     Need::Requests(calls.collect()).into()
@@ -168,6 +171,11 @@ pub fn list(context: &Context<'_>) -> Result<Operations, Stop> {
 
 pub fn one(context: &Context<'_>) -> Result<OperationRow, Stop> {
     Ok(find(context, context.parameters.get("framework"))?.0)
+}
+
+pub fn data(context: &Context<'_>) -> Result<OperationData, Stop> {
+    let id = start(context.name(0), 100).to_string();
+    Connection::selected(context, Api::Marathon)?.query(&ShowOperationData { id })
 }
 
 /// Returns the operation in the path, and how many replies the search has used.

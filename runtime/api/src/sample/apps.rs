@@ -9,7 +9,7 @@ use crate::schedulers::{
     App, AppDetail, AppPage, AppsReport, Autoscale, Call, Check, Deployment, FailedDeployment,
     Failure, GroupDetail, Instance, ListApps, ListDeployments, ListedApps, ListedDeployments,
     Member, Notices, Progress, Reply, Service, ShowApp, ShowAppPage, ShowGroup, ShowNotices, Step,
-    StepApp, short_version, storage, versions,
+    StepApp, short_version, versions,
 };
 use crate::time::Moment;
 use crate::view::OperationRow;
@@ -47,13 +47,8 @@ fn deployed_at() -> Moment {
     Moment::parse(VERSION).expect("a version is a time")
 }
 
-fn volumes() -> storage::Listed {
-    let reply = super::reply(&Call::get(String::from("/v2/volumes")));
-    reply.read().expect("the sample has volumes")
-}
-
 fn operations() -> Vec<OperationRow> {
-    Vec::from_iter(serde_json::from_value(super::operations::of_volume()).ok())
+    vec![super::operations::of_volume()]
 }
 
 fn app(id: &str) -> Option<App> {
@@ -164,10 +159,7 @@ fn list(question: &ListApps) -> ListedApps {
         apps,
         report,
         balancers: None,
-        volumes: question.extras.volumes.then(|| {
-            serde_json::from_slice(&crate::schedulers::Report::to_json(&volumes()))
-                .unwrap_or_default()
-        }),
+        volumes: question.extras.volumes.then(super::volumes::listed),
         operations: match question.extras.operations {
             true => operations(),
             false => Vec::new(),
@@ -221,7 +213,7 @@ fn detail(question: &ShowApp) -> Option<AppDetail> {
     if question.is_complete {
         let changes = versions::changes(&earlier_definition(&app), &view.definition);
         view.changes = vec![changes];
-        view.volumes = Volumes::from(volumes()).of_app(&app.id);
+        view.volumes = Volumes::from(super::volumes::listed()).of_app(&app.id);
     }
     Some(AppDetail { app, ..view })
 }

@@ -13,6 +13,7 @@ mod random;
 mod schedulers;
 mod setup;
 mod tasks;
+pub(crate) mod volumes;
 
 pub use apps::edit_app;
 pub use named_volumes::with_named_volumes;

@@ -8,28 +8,18 @@ use serde_json::{Value, json};
 /// `files`. A new app starts with an empty volume, which is named if the app is in `/shop`.
 #[must_use]
 pub fn with_named_volumes(call: &Call) -> Reply {
-    let reply = super::reply(call);
+    let mut reply = super::reply(call);
+    super::volumes::add_named(call, &mut reply);
     let Ok(mut body) = serde_json::from_slice::<Value>(&reply.body) else {
         return reply;
     };
     let mut status = 200;
     let path = call.path.split('?').next().unwrap_or_default();
     match (call.method, path) {
-        ("GET", "/v2/volumes") => {
-            body["namedVolumes"] = json!([
-                volume("data", "used"),
-                volume("old", "unused"),
-                volume("uploads", "used"),
-            ]);
-        }
         ("GET", "/v2/apps/shop/web") => {
             let external = json!({ "provider": "tepui", "name": "/shop/data" });
             let mount = json!({ "containerPath": "/data", "mode": "RW", "external": external });
             body["app"]["container"] = json!({ "type": "MESOS", "volumes": [mount] });
-        }
-        ("GET", "/v2/usage/shop/data") => {
-            let series = json!({ "volume_used": vec![39; 1000] });
-            body = json!({ "app": "/shop/data", "range": "hour", "series": series });
         }
         ("PUT", "/v2/groups/shop") => body["tepui"] = renaming(),
         ("PUT", "/v2/apps/shop/new") => {
@@ -38,14 +28,6 @@ pub fn with_named_volumes(call: &Call) -> Reply {
         ("PUT", "/v2/apps/new") => {
             body["tepui"] = json!({ "startsEmpty": [{ "owner": "/new", "paths": ["/var/data"] }] });
         }
-        ("POST", "/v2/operations") if call.path.contains("dryRun=true") => {
-            let copy =
-                |name: &str| json!({ "volume": name, "replaces": { "id": name, "host": "one" } });
-            body = json!({
-                "agentId": "a-2", "agentName": "two", "apps": ["/shop/web"],
-                "volumes": [copy("/shop/data"), copy("/shop/uploads")],
-            });
-        }
         _ => status = reply.status,
     }
     Reply {
@@ -53,19 +35,6 @@ pub fn with_named_volumes(call: &Call) -> Reply {
         total: None,
         body: body.to_string().into_bytes(),
     }
-}
-
-fn volume(name: &str, state: &str) -> Value {
-    let mut named = json!({ "current": true, "sizeMiB": (name == "data").then_some(1024) });
-    if state == "used" {
-        named["apps"] = json!([{ "id": "/shop/web", "path": format!("/{name}") }]);
-        named["otherTasks"] = json!([{ "taskId": "ct:1:0:export:" }]);
-    }
-    json!({
-        "id": format!("shop_versions_{name}.1"), "name": format!("/shop/{name}"), "state": state,
-        "host": "agent-0001", "paths": [{ "containerPath": "named-volume", "usedMiB": 39 }],
-        "named": named,
-    })
 }
 
 fn renaming() -> Value {

@@ -4,7 +4,6 @@ use super::{NOW, ago};
 use crate::model::Cluster;
 use crate::time::{DAY, HOUR, MINUTE, Moment, SECOND};
 use crate::view::{OperationNote, OperationResult, OperationRow};
-use serde_json::{Value, json};
 use std::sync::Arc;
 
 fn running(id: &str, subjects: &[&str], age: u64, notes: &[&str]) -> OperationRow {
@@ -84,12 +83,13 @@ pub fn add_hostile(cluster: &mut Cluster, text: &str) {
 }
 
 /// The scheduler's only operation, which moves the volume of `/shop/db`.
-pub fn of_volume() -> Value {
-    let started = ago(40 * SECOND);
-    json!({
-        "id": "move-5be07a61", "kind": "move", "subjects": ["/shop/db"], "author": "ben",
-        "startedAt": started, "deadline": Moment(NOW.0 + HOUR), "phase": "copying",
-        "waitsFor": "agent-0001 is copying the data", "canCancel": true, "result": null,
-        "notes": [{ "number": 0, "at": started, "text": "Stopping the instance on agent-0000." }],
-    })
+pub fn of_volume() -> OperationRow {
+    let notes = ["Stopping the instance on agent-0000."];
+    OperationRow {
+        author: Some(String::from("ben")),
+        deadline: Moment(NOW.0 + HOUR),
+        phase: String::from("copying"),
+        waits_for: Some(String::from("agent-0001 is copying the data")),
+        ..running("move-5be07a61", &["/shop/db"], 40 * SECOND, &notes)
+    }
 }

@@ -17,6 +17,7 @@ const PARTS: &[fn(&Call) -> Option<Reply>] = &[
     super::apps::reply,
     super::jobs::reply,
     super::setup::reply,
+    super::volumes::reply,
 ];
 
 /// Responds as a scheduler with the apps `/shop/web` and `/shop/search` (which is being deployed),
@@ -147,25 +148,9 @@ fn of_apps(parts: &[&str]) -> Option<Value> {
             earlier["labels"] = json!({ "team": "shop" });
             earlier
         }
-        ["volumes"] => json!({
-            "keepSeconds": 259_200, "reclaimsEarly": true,
-            "volumes": [volume(1, "/shop/db"), volume(2, "/old"), volume(3, "/old")],
-        }),
-        ["operations"] => json!({ "operations": [super::operations::of_volume()] }),
-        ["operations", "move-5be07a61"] => super::operations::of_volume(),
         ["deployments"] => json!([deployment]),
         ["deployments", _] => deployment,
         _ => return None,
-    })
-}
-
-fn volume(number: u32, app: &str) -> Value {
-    let kept = |at: u64| (app == "/old").then_some(Moment(at));
-    json!({
-        "id": format!("v-{number}"), "appId": app, "host": format!("agent-000{}", number - 1),
-        "state": kept(0).map_or("used", |_| "kept"),
-        "keptSince": kept(NOW.0 - DAY), "keptUntil": kept(NOW.0 + 2 * DAY),
-        "paths": [{ "containerPath": "data", "sizeMiB": 100 }],
     })
 }
 

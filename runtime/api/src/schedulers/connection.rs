@@ -142,7 +142,12 @@ impl Reply {
         }
         let text = self.message();
         Err(match self.status {
-            400 | 409 | 422 => Refusal::Invalid(text),
+            400 | 409 | 422 => match self.parse::<Value>().unwrap_or_default()["reason"].as_str() {
+                Some("deploying") => Refusal::DeploymentInProgress(text),
+                Some("conflict") => Refusal::Rejected(text),
+                Some("ambiguous") => Refusal::NotFound(text, String::new()),
+                _ => Refusal::Invalid(text),
+            },
             403 => Refusal::Forbidden(text),
             401 => Refusal::Unauthenticated,
             404 if ErrorCode::of_message(404, &text) == ErrorCode::UnknownRoute => {

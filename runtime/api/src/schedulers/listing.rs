@@ -1,10 +1,11 @@
 //! The questions about a list of apps, and about one app.
 
 use super::apps::unknown;
+use super::operations::bounded;
 use super::protocol::Question;
 use super::volumes::Volumes;
 use super::{App, AppDetail, AppsReport, AppsWithAlerts, Connection, ROWS_MAX, Rows, Stop, Wanted};
-use super::{absolute, operations, storage, usage};
+use super::{absolute, storage, usage};
 use crate::answer::Refusal;
 use crate::view::OperationRow;
 use serde::{Deserialize, Serialize};
@@ -68,7 +69,7 @@ pub struct ListedApps {
     pub report: AppsReport,
     /// The number of registered load balancers. Only a caller who may view all apps gets it.
     pub balancers: Option<usize>,
-    pub volumes: Option<serde_json::Value>,
+    pub volumes: Option<storage::Listed>,
     pub operations: Vec<OperationRow>,
 }
 
@@ -122,9 +123,7 @@ pub fn apps(to: &mut Connection<'_>, wanted: &Wanted<'_>, extras: Extras) -> Res
     };
     Ok(Apps {
         list,
-        volumes: Volumes::from(
-            storage::Listed::deserialize(listed.volumes.unwrap_or_default()).unwrap_or_default(),
-        ),
+        volumes: listed.volumes.unwrap_or_default().into(),
         operations: bounded(listed.operations, &to.scheduler().framework_id),
     })
 }
@@ -207,13 +206,4 @@ pub fn app_page(to: &mut Connection<'_>, id: &str, range: Option<Range>) -> Resu
     let all = page.operations.iter().chain(&to.cluster().operations);
     page.operations = all.filter(is_meant).cloned().collect();
     Ok(page)
-}
-
-fn bounded(rows: Vec<OperationRow>, framework_id: &str) -> Vec<OperationRow> {
-    let reply = super::Reply {
-        status: 200,
-        total: None,
-        body: serde_json::json!({ "operations": rows }).to_string().into(),
-    };
-    operations::read(&reply, None, framework_id).unwrap_or_default()
 }

@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 report! {
     /// What only a copy of a named volume has. The lists are empty unless the copy is current.
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
+    #[cfg_attr(test, schemars(rename = "NamedVolumeDetails"))]
     #[serde(default)]
     pub struct NamedDetails {
         /// The size in the definition. `None` if only the disk limits the volume.
@@ -29,6 +31,7 @@ report! {
 report! {
     /// A mount in an app's definition.
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct MountingApp {
         pub id: String => "id",
@@ -41,6 +44,8 @@ report! {
 report! {
     /// A task of another framework that mounts a named volume.
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
+    #[cfg_attr(test, schemars(rename = "MountingTask"))]
     #[serde(default)]
     pub struct OtherTask {
         pub framework_id: String => "frameworkId",

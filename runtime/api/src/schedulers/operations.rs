@@ -1,13 +1,11 @@
 //! Reads the operations of an app scheduler.
 
-use super::{Call, Connection, Reply};
-use crate::answer::{Refusal, Stop};
+use super::protocol::Question;
+use super::storage::Backup;
 use crate::query::start;
 use crate::view::OperationRow;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use tepui_core::procedure::{ENDED_MAX, NOTES_MAX, ProcedureId, RUNNING_MAX};
-
-const PATH: &str = "/v2/operations";
 
 /// The maximum number of subjects that are kept of one operation.
 const SUBJECTS_MAX: usize = 100;
@@ -16,73 +14,52 @@ const SUBJECTS_MAX: usize = 100;
 const TEXT_BYTES_MAX: usize = 4000;
 const NAME_BYTES_MAX: usize = 300;
 
-/// The call for the operation with this id, or for all operations.
-pub(crate) fn call(id: Option<&ProcedureId>) -> Call {
-    Call::get(match id {
-        Some(id) => format!("{PATH}/{id}"),
-        None => PATH.to_owned(),
-    })
+/// Asks for the operations that the caller may see.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct ListOperations {
+    /// Lists only the operation with this id, if there is one.
+    pub id: Option<String>,
 }
 
-pub(crate) fn cancel(row: &OperationRow, done: &str, force: bool) -> Call {
-    let query = if force { "?force=true" } else { "" };
-    Call {
-        done: Some(done.to_owned()),
-        ..Call::new("POST", format!("{PATH}/{}/cancel{query}", row.id), None)
-    }
+impl Question for ListOperations {
+    const NAME: &'static str = "operations";
+    type Answer = Vec<OperationRow>;
 }
 
-/// All operations of the scheduler that the caller may see.
-///
-/// # Errors
-/// If the scheduler refuses the call.
-pub fn list(to: &mut Connection<'_>) -> Result<Vec<OperationRow>, Stop> {
-    let [reply] = to.ask([call(None)])?;
-    Ok(read(reply, None, &to.scheduler().framework_id)?)
+/// Asks where the data of an operation comes from.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ShowOperationData {
+    pub id: String,
 }
 
-/// The running operations about `app`, including the master's. The scheduler's are left out if it
-/// does not list them.
-///
-/// # Errors
-/// Only with the call that must be made first.
-pub fn of_app(to: &mut Connection<'_>, app: &str) -> Result<Vec<OperationRow>, Stop> {
-    let mut rows = match list(to) {
-        Err(Stop::Refused(_)) => Vec::new(),
-        rows => rows?,
-    };
-    let app = super::absolute(app);
-    let is_meant = |row: &OperationRow| {
-        row.is_running() && row.is_about_apps() && row.subjects.iter().any(|id| **id == *app)
-    };
-    rows.retain(is_meant);
-    rows.extend(
-        to.cluster()
-            .operations
-            .iter()
-            .filter(|row| is_meant(row))
-            .cloned(),
-    );
-    Ok(rows)
+impl Question for ShowOperationData {
+    const NAME: &'static str = "operation-data";
+    type Answer = OperationData;
 }
 
-/// Reads the reply to [`call`] with the same `id`. An unknown id gives an empty list.
-pub(crate) fn read(
-    reply: &Reply,
-    id: Option<&ProcedureId>,
-    framework_id: &str,
-) -> Result<Vec<OperationRow>, Refusal> {
-    #[derive(Deserialize)]
-    struct Listed {
-        operations: Vec<OperationRow>,
-    }
-    let mut rows = match id {
-        None => reply.read::<Listed>()?.operations,
-        Some(_) => match reply.read() {
-            Err(Refusal::NotFound(..)) => Vec::new(),
-            row => vec![row?],
-        },
-    };
+/// Where the data of an operation about volumes comes from.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct OperationData {
+    /// The backup that it restores.
+    pub backup: Option<Backup>,
+    /// Where the client must send its file. Null unless the operation waits for that now.
+    pub upload: Option<Upload>,
+}
+
+/// Where an operation expects a file.
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Upload {
+    pub agent_id: String,
+    pub host: String,
+    pub agent_port: u16,
+    /// The path and the query for a `PUT` to that agent.
+    pub path: String,
+}
+
+/// Limits the rows of a scheduler, which the master does not trust.
+pub(crate) fn bounded(mut rows: Vec<OperationRow>, framework_id: &str) -> Vec<OperationRow> {
     // An id becomes a part of paths and commands.
     rows.retain(|row| ProcedureId::parse(&row.id).is_some());
     rows.truncate(RUNNING_MAX + ENDED_MAX);
@@ -92,7 +69,7 @@ pub(crate) fn read(
         row.framework_id = Some(framework_id.to_owned());
         row.agent_ids.clear();
     }
-    Ok(rows)
+    rows
 }
 
 fn bound(row: &mut OperationRow) {

@@ -130,7 +130,9 @@ impl Call {
             return self.done.clone().filter(|_| reply.is_success());
         }
         match reply.read() {
-            Ok(Outcome::Applied(done)) if !done.repeated => Some(done.done),
+            Ok(Outcome::Applied(done)) if !done.repeated && !done.done.is_empty() => {
+                Some(done.done)
+            }
             _ => None,
         }
     }

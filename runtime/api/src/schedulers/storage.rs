@@ -1,13 +1,43 @@
-//! What the scheduler of apps reports under `/v2/volumes` and `/v2/backups`.
+//! What the scheduler of apps reports about volumes and backups.
 
 use super::named::NamedDetails;
+use super::protocol::Question;
 use super::report::report;
 use crate::time::{Moment, span};
 use serde::{Deserialize, Serialize};
+use tepui_services::{BackupOrigin, Repository};
+
+/// Asks for the volumes that the caller may see.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct ListVolumes {
+    /// For one page: the `next` of the previous one, or empty. `None` asks for all volumes.
+    pub after: Option<String>,
+}
+
+impl Question for ListVolumes {
+    const NAME: &'static str = "volumes";
+    type Answer = Listed;
+}
+
+/// Asks for the backups that the caller may see.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct ListBackups {
+    /// The apps and named volumes whose backups are wanted. Empty for all.
+    pub names: Vec<String>,
+    /// See [`ListVolumes::after`].
+    pub after: Option<String>,
+}
+
+impl Question for ListBackups {
+    const NAME: &'static str = "backups";
+    type Answer = Backups;
+}
 
 report! {
     /// All volumes of one instance, as the scheduler reports them.
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
+    #[cfg_attr(test, schemars(rename = "ListedVolume"))]
     #[serde(default)]
     pub struct Volume {
         pub id: String => "id",
@@ -38,6 +68,8 @@ report! {
 report! {
     /// One directory of a [`Volume`].
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
+    #[cfg_attr(test, schemars(rename = "ListedVolumePath"))]
     #[serde(default)]
     pub struct Mounted {
         pub container_path: String => "containerPath",
@@ -57,8 +89,7 @@ impl Volume {
         matches!(&*self.state, "creating" | "spare")
     }
 
-    /// Whether the volume has data but is not attached to an instance. Unknown states, which later
-    /// releases may add, count as `kept`.
+    /// Whether the volume has data but is not attached to an instance.
     #[must_use]
     pub fn is_kept(&self) -> bool {
         !self.is_attached() && !self.is_spare() && self.state != "unplaced"
@@ -89,7 +120,9 @@ pub(crate) fn place(host: &str, port: Option<u16>) -> String {
 
 report! {
     /// A volume whose deletion is pending on its agent.
-    #[derive(Debug, Default, Deserialize)]
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
+    #[cfg_attr(test, schemars(rename = "VolumeDeletion"))]
     #[serde(default)]
     pub struct Deletion {
         pub id: String => "id",
@@ -98,18 +131,17 @@ report! {
         /// The full name of a named volume.
         pub volume: Option<String> => "volume" if some,
         pub host: Option<String> => "host",
-        #[serde(skip)]
         pub agent_id: String => "agentId",
-        #[serde(skip)]
         pub cause: String => "cause",
-        #[serde(skip)]
         pub ordered_at: Moment => "orderedAt",
     }
 }
 
 report! {
-    /// The response to `GET /v2/volumes`.
-    #[derive(Debug, Default, Deserialize)]
+    /// The volumes of a scheduler.
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
+    #[cfg_attr(test, schemars(rename = "VolumePage"))]
     #[serde(default)]
     pub struct Listed {
         /// How long the volumes of a destroyed app are kept.
@@ -117,16 +149,18 @@ report! {
         /// Whether the retained volumes of destroyed apps are deleted early when an app needs their
         /// space.
         pub reclaims_early: bool => "reclaimsEarly",
-        /// Whether a volume that `POST /v2/volumes/attach` replaces stays until a user wipes it.
+        /// Always true: a volume that a recovery replaces stays until a user wipes it.
+        #[serde(skip_serializing)]
         pub keeps_replaced: bool => "keepsReplaced",
-        /// Whether that holds only for named volumes: release 0.4.0 with `--defaults 0.3`.
-        #[serde(skip_serializing_if = "std::ops::Not::not")]
-        pub expires_own: bool => "expiresOwn" if set,
         pub volumes: Vec<Volume> => "volumes",
         pub deleting: Vec<Deletion> => "deleting",
         /// The copies of named volumes.
         pub named_volumes: Vec<Volume> => "namedVolumes" if any,
         pub named_deleting: Vec<Deletion> => "namedDeleting" if any,
+        /// The `after` of the next page. Null on the last one.
+        pub next: Option<String>,
+        /// The scheduler that has answered.
+        pub framework_id: String,
     }
 }
 
@@ -136,6 +170,7 @@ pub const SHORT_ID: usize = 8;
 report! {
     /// A backup of a volume. In events, it has no `state`.
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct Backup {
         pub id: String => "id",
@@ -170,6 +205,35 @@ report! {
     }
 }
 
+impl From<&tepui_services::Backup> for Backup {
+    fn from(backup: &tepui_services::Backup) -> Backup {
+        let origin = match backup.origin {
+            BackupOrigin::Scheduled => "scheduled",
+            BackupOrigin::Manual => "manual",
+            BackupOrigin::Found => "found",
+        };
+        let host = backup.repository.is_none().then_some(&backup.agent);
+        let (app_id, volume) = match backup.app.is_named_volume() {
+            true => (String::new(), Some(backup.app.shown())),
+            false => (backup.app.to_string(), None),
+        };
+        Backup {
+            id: backup.label.id.to_string(),
+            app_id,
+            volume,
+            volume_id: backup.label.volume.to_string(),
+            agent_id: host.map(|agent| agent.id.to_string()).unwrap_or_default(),
+            host: host.map(|agent| agent.hostname.clone()).unwrap_or_default(),
+            agent_port: host.map_or(0, |agent| agent.port),
+            repository: backup.repository.as_ref().map(Repository::name),
+            taken_at: backup.label.taken_at.into(),
+            bytes: backup.bytes,
+            origin: origin.into(),
+            ..Backup::default()
+        }
+    }
+}
+
 impl Backup {
     #[must_use]
     pub fn short_id(&self) -> String {
@@ -199,7 +263,8 @@ impl Backup {
 
 report! {
     /// The state of the backups of one attached volume.
-    #[derive(Debug, Default, Deserialize)]
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct BackupStatus {
         pub id: String => "id",
@@ -220,14 +285,38 @@ report! {
     }
 }
 
-/// The response to `GET /v2/backups`.
-#[derive(Debug, Default, Deserialize)]
+impl BackupStatus {
+    /// The name of a named volume, and otherwise the app.
+    #[must_use]
+    pub fn owner(&self) -> &str {
+        self.volume.as_deref().unwrap_or(&self.app_id)
+    }
+}
+
+/// The backups of apps and of named volumes.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "BackupPage"))]
 pub struct Backups {
     pub backups: Vec<Backup>,
-    #[serde(default, rename = "namedBackups")]
-    pub named_backups: Vec<Backup>,
-    #[serde(default)]
+    /// The attached volumes that have or need backups.
     pub volumes: Vec<BackupStatus>,
-    #[serde(default, rename = "namedVolumes")]
-    pub named_volumes: Vec<BackupStatus>,
+    /// The `after` of the next page. Null on the last one.
+    pub next: Option<String>,
+}
+
+impl Backups {
+    /// Keeps only those of named volumes, or else only those of apps. Both can have the same name.
+    #[must_use]
+    pub fn of_kind(mut self, is_named: bool) -> Backups {
+        self.backups.retain(|one| one.volume.is_some() == is_named);
+        self.volumes.retain(|one| one.volume.is_some() == is_named);
+        self
+    }
+
+    /// The backups of an app or a named volume, except those that are being deleted.
+    pub fn of_owner<'b>(&'b self, name: &'b str) -> impl Iterator<Item = &'b Backup> {
+        let all = self.backups.iter();
+        all.filter(move |one| one.owner() == name && !one.is_deleted())
+    }
 }

@@ -2,10 +2,12 @@
 
 use super::named_volumes::{COPIES_MAX, NamedVolume};
 use super::report::report;
-use super::{App, Call, Connection, RoutingAlert, Rows, Stop, storage};
+use super::{App, Connection, RoutingAlert, Rows, Stop, storage};
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 /// The maximum number of volumes on one page.
 const LISTED_MAX: usize = 100;
@@ -24,8 +26,6 @@ pub struct Volumes {
     pub keep_seconds: f64,
     /// See [`storage::Listed::reclaims_early`].
     pub reclaims_early: bool,
-    /// Whether an app's own volume stays after it was replaced, until a user wipes it.
-    pub keeps_replaced: bool,
     pub volumes: Vec<Volume>,
     /// All copies of the named volumes.
     pub named: Vec<NamedVolume>,
@@ -54,7 +54,6 @@ impl From<storage::Listed> for Volumes {
             named: named.map(NamedVolume::from).collect(),
             keep_seconds: listed.keep_seconds as f64,
             reclaims_early: listed.reclaims_early,
-            keeps_replaced: listed.keeps_replaced && !listed.expires_own,
             volumes: listed.volumes.into_iter().map(volume).collect(),
         }
     }
@@ -183,11 +182,10 @@ impl Volume {
         matches!(&*self.state, "used" | "idle")
     }
 
-    /// Whether the volume was detached from its app, and a user can recover or delete it. After a
-    /// rescue, the choice among `unknown` volumes needs the command line.
+    /// Whether the volume was detached from its app, and a user can recover or delete it.
     #[must_use]
     pub fn is_recoverable(&self) -> bool {
-        matches!(&*self.state, "kept" | "replaced")
+        matches!(&*self.state, "kept" | "replaced" | "lost" | "unknown")
     }
 
     /// Describes the volume for display, such as `data (39 of 100 MiB used) on host-7`.
@@ -199,7 +197,7 @@ impl Volume {
     }
 }
 
-/// The volumes left behind when one app was destroyed.
+/// The volumes that one app has left behind at the same time.
 #[derive(Debug)]
 pub struct Removal(pub Vec<Volume>);
 
@@ -212,8 +210,7 @@ impl Removal {
 
 impl Volumes {
     pub fn read(to: &mut Connection<'_>) -> Result<Volumes, Stop> {
-        let [reply] = to.ask([Call::get("/v2/volumes".to_string())])?;
-        Ok(reply.read::<storage::Listed>()?.into())
+        Ok(to.query(&storage::ListVolumes::default())?.into())
     }
 
     /// Removes and returns the first copies of those named volumes that `is_wanted` accepts.
@@ -229,11 +226,25 @@ impl Volumes {
         self.volumes
     }
 
-    /// The retained volumes of destroyed apps whose ids contain `part`, most recently destroyed
-    /// first.
+    /// The detached volumes that may be on no app's page, of the apps whose ids contain `part`. The
+    /// most recent are first.
     pub fn removals(mut self, part: &str) -> Vec<Removal> {
-        let key = |one: &Volume| (std::cmp::Reverse(one.kept_since), one.app.clone());
-        (self.volumes).retain(|one| one.state == "kept" && one.app.contains(part));
+        let key = |one: &Volume| {
+            // The time when an unknown volume was discovered does not relate it to others.
+            let own = (one.state == "unknown").then(|| one.id.clone());
+            (
+                Reverse(one.kept_since),
+                one.app.clone(),
+                one.state.clone(),
+                own,
+            )
+        };
+        let attached = self.volumes.iter().filter(|one| one.is_attached());
+        let existing = BTreeSet::from_iter(attached.map(|one| one.app.clone()));
+        self.volumes.retain(|one| {
+            let is_left = one.state == "kept" || !existing.contains(&one.app);
+            is_left && one.is_recoverable() && one.app.contains(part)
+        });
         self.volumes.sort_by_cached_key(key);
         let removals = self.volumes.chunk_by(|a, b| key(a) == key(b));
         let removals = removals.take(LISTED_MAX).map(|all| Removal(all.to_vec()));

@@ -15,8 +15,7 @@ use tepui_core::procedure::{self, Outcome, Phase, ProcedureView};
 const NAMED: usize = 3;
 
 /// A change of several steps that the cluster finishes without its client.
-// The aliases read the JSON of an app scheduler. Kinds, phases and outcomes are text, because a
-// later release may add some.
+// Kinds, phases and outcomes are text, because a later release may add some.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct OperationRow {
@@ -30,17 +29,14 @@ pub struct OperationRow {
     pub subjects: Vec<Arc<str>>,
     /// The principal that has started it. Unknown in an insecure cluster.
     pub author: Option<String>,
-    #[serde(alias = "startedAt")]
     pub started_at: Moment,
     /// When it times out.
     pub deadline: Moment,
     /// The current phase, or the one in which it has ended.
     pub phase: String,
     /// What the current phase is waiting for.
-    #[serde(alias = "waitsFor")]
     pub waits_for: Option<String>,
     /// Whether it can still be cancelled, by a caller who has the permission.
-    #[serde(alias = "canCancel")]
     pub can_cancel: bool,
     /// The latest 100 notes about its progress, the oldest first.
     pub notes: Vec<OperationNote>,
@@ -82,7 +78,7 @@ impl OperationRow {
     /// All values of `state`.
     pub const STATES: [&str; 5] = ["running", "succeeded", "failed", "timed-out", "cancelled"];
 
-    /// Describes a procedure of the leading master.
+    /// Describes a procedure. Only one about hosts has `agent_ids`.
     #[must_use]
     pub fn of_hosts(view: ProcedureView, agent_ids: Vec<Arc<str>>) -> OperationRow {
         let procedure = view.procedure;

@@ -86,3 +86,33 @@ fn other_commands_know_the_names_of_volumes() {
         assert!(!ran.out.contains("_versions_"), "{}", ran.out);
     }
 }
+
+#[test]
+fn changes_of_volumes_show_the_preview_of_the_scheduler() {
+    for (words, preview, done) in [
+        (
+            ["volumes", "wipe", "v-2"],
+            "Would delete the kept volume of /old on one",
+            "Wiped v-2.\n",
+        ),
+        (
+            ["volumes", "set-aside", "v-4"],
+            "`tepui volumes undelete v-4` recovers it.",
+            "Set v-4 aside.\n",
+        ),
+        (
+            ["volumes", "wipe", "/shop/old"],
+            "Its data is deleted. This cannot be undone.",
+            "Wiped the kept copy of /shop/old on one.\n",
+        ),
+    ] {
+        let mut place = place();
+        let ran = place.run(&[&words[..], &["--dry-run"]].concat());
+        assert!(ran.out.contains(preview), "{}{}", ran.out, ran.errors);
+        assert_eq!(place.run(&words).code, 5, "nobody has confirmed it");
+        assert_eq!(place.fake.acts.len(), 0);
+        let ran = place.run(&[&words[..], &["--yes"]].concat());
+        assert_eq!(ran.out, done, "{}", ran.errors);
+        assert_eq!(place.fake.acts.len(), 1);
+    }
+}

@@ -67,8 +67,8 @@ fn only_a_confirmed_form_cancels() {
     let body = hidden(&form);
     let (done, calls) = exchange(TestRequest::post(&address, &body), &cluster, sample::reply);
     assert_eq!(done.status, 303);
-    assert_eq!(calls[0].path, "/v2/operations/move-5be07a61/cancel");
-    assert!(calls[0].done.is_some(), "the timeline records it");
+    let event = calls[0].event(&sample::reply(&calls[0]));
+    assert_eq!(event.unwrap(), "Cancelled operation move-5be07a61.");
 }
 
 /// May do everything but one thing.

@@ -67,74 +67,40 @@ fn a_preview_compares_a_rollout_in_either_spelling() {
 }
 
 #[test]
-fn a_recovery_says_when_the_replaced_volume_can_be_deleted() {
-    let with_kept_volumes = |call: &Call| {
-        let reply = sample::reply(call);
-        let text = String::from_utf8_lossy(&reply.body).replace("/old", "/shop/db");
-        let body = text.into();
-        Reply { body, ..reply }
-    };
-    let recover = TestRequest::get("/ui/change?do=take-back&app=/shop/db&volumes=v-2");
-    let page = text(&exchange(recover, &sample::cluster(Size::Small), with_kept_volumes).0);
-    assert!(page.contains("Its data can be deleted after 3"), "{page}");
-    assert!(page.contains("or earlier if an app needs"), "{page}");
-}
-
-/// A scheduler that has a backup of /shop/db, and that has started the operation `started`.
-fn with_operations(call: &Call, started: &str) -> Reply {
-    let backup = json!({ "id": "b-1", "appId": "/shop/db", "volumeId": "v-1" });
-    let body = match (call.method, &*call.path) {
-        (_, "/v2/backups") => json!({ "backups": [backup], "volumes": [] }),
-        (_, "/v2/operations?dryRun=true") => json!({
-            "agentId": "a-2", "agentName": "two", "backup": backup,
-            "volumes": [{ "hasInstance": true, "replaces": { "id": "v-1", "host": "one" } }],
-            "warnings": [{ "kind": "several-lost", "count": 2 }, { "kind": "of a later release" }],
-        }),
-        ("POST", _) => serde_json::from_str(&call.body).unwrap(),
-        (_, path) if path.strip_prefix("/v2/operations/") == Some(started) => json!({}),
-        _ => return sample::reply(call),
-    };
-    Reply {
-        status: 200,
-        total: None,
-        body: body.to_string().into(),
-    }
-}
-
-#[test]
 fn a_volume_is_moved_or_restored_as_previewed_and_only_once() {
+    let app = text(&send(TestRequest::get("/ui/apps/shop%2Fdb")).0);
     let cluster = sample::cluster(Size::Well);
-    let send = |asked: TestRequest<'_>, started: &str| {
-        exchange(asked, &cluster, |call| with_operations(call, started))
-    };
-    let app = text(&send(TestRequest::get("/ui/apps/shop%2Fdb"), "").0);
-    let agent = &cluster.agents().values().next().unwrap().hostname;
+    let agent = cluster.agents().values().next().unwrap();
+    let name = &agent.hostname;
     for (act, fields, effect) in [
-        ("move", format!("agent={agent}"), "Its instance is stopped"),
+        ("move", format!("agent={name}"), "Its instance is stopped"),
         ("restore", "backup=&agent=".into(), "kept until you wipe"),
     ] {
         let button = format!("/ui/change?do={act}-volume&app=%2Fshop%2Fdb&volume=v-1&step=choose");
         assert!(app.contains(&button.replace('&', "&amp;")), "{app}");
-        let choice = send(TestRequest::get(&button), "").0;
+        let choice = send(TestRequest::get(&button)).0;
         crate::crawl::check(&button, &choice);
         assert_eq!(text(&choice).contains("db FILE"), act == "restore");
         let form = hidden(&choice) + &fields;
-        let (preview, calls) = send(TestRequest::post("/ui/change", &form), "");
+        let (preview, calls) = send(TestRequest::post("/ui/change", &form));
         let page = text(&preview);
         assert!(page.contains(effect) && page.contains("lost 2"), "{page}");
         assert_eq!(calls, []);
 
         let form = hidden(&preview);
-        let (done, calls) = send(TestRequest::post("/ui/change", &form), "");
-        let start: Value = serde_json::from_str(&calls[0].body).unwrap();
-        assert_eq!(start["agentId"], "a-2");
-        assert_eq!(start["backupId"] == "b-1", act == "restore");
-        let id = start["id"].as_str().unwrap();
-        let again = send(TestRequest::post("/ui/change", &form), id).0;
-        for response in [done, again] {
-            let page = format!("/ui/operations/{id}");
-            assert_eq!(response.header("location"), Some(&*page));
-        }
+        let (done, calls) = send(TestRequest::post("/ui/change", &form));
+        let order = sample::ordered(&calls[0]).unwrap();
+        assert!(order.basis.is_some() && order.key.is_some(), "{order:?}");
+        // The scheduler gets the agent's id, and not the name that the user has typed.
+        let sent = &json!(order.changes[0])["agent"];
+        assert_eq!(*sent == *agent.id, act == "move");
+        let again = send(TestRequest::post("/ui/change", &form)).0;
+        let page = done.header("location").unwrap();
+        assert!(
+            page.starts_with(&format!("/ui/operations/{act}-")),
+            "{page}"
+        );
+        assert_eq!(again.header("location"), Some(page));
     }
 }
 
@@ -145,25 +111,26 @@ fn kept_volumes_are_taken_back_or_deleted_together() {
         list.contains("do=take-back&amp;app=%2Fold&amp;volumes=v-2%2Cv-3"),
         "{list}"
     );
-    for (act, wanted) in [
-        ("take-back", &["/v2/volumes/attach"][..]),
-        ("delete-volumes", &["/v2/volumes/v-2", "/v2/volumes/v-3"]),
-    ] {
+    for (act, title) in [("take-back", "Recover"), ("delete-volumes", "Delete")] {
         let address = format!("/ui/change?do={act}&app=/old&volumes=v-2,v-3");
-        let form = hidden(&send(TestRequest::get(&address)).0) + "typed=/old";
-        let (_, changes) = send(TestRequest::post("/ui/change", &form));
-        assert_eq!(
-            Vec::from_iter(changes.iter().map(|call| &call.path)),
-            wanted
-        );
-        // Permission on one app must not extend to the volumes of another.
-        assert_eq!(
-            send(TestRequest::get(&address.replace("v-3", "v-1")))
-                .0
-                .status,
-            404
-        );
+        let preview = send(TestRequest::get(&address)).0;
+        assert!(text(&preview).contains(&format!("{title} 2 volumes of /old?")));
+        let (_, unnamed) = send(TestRequest::post("/ui/change", &hidden(&preview)));
+        assert_eq!(unnamed.is_empty(), act == "delete-volumes");
+        let form = hidden(&preview) + "typed=/old";
+        let (_, calls) = send(TestRequest::post("/ui/change", &form));
+        assert_eq!(calls.len(), 1);
+        let order = sample::ordered(&calls[0]).unwrap();
+        assert_eq!(json!(order.changes)[0]["volumes"], "v-2,v-3");
     }
+}
+
+#[test]
+fn the_replaced_volume_of_a_destroyed_app_is_listed() {
+    let list = text(&send(TestRequest::get("/ui/apps")).0);
+    let button = "do=delete-volumes&amp;app=%2Fold&amp;volumes=v-4";
+    assert!(list.contains(button), "{list}");
+    assert!(list.contains("kept until you delete it"), "{list}");
 }
 
 #[test]

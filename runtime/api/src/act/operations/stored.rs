@@ -1,10 +1,11 @@
 //! Reads the volumes and backups of the app schedulers, and describes what they store on an agent.
 
 use crate::answer::{Context, Stop};
-use crate::schedulers::storage::{Backup, BackupStatus, Listed, Volume};
+use crate::schedulers::storage::{
+    Backup, BackupStatus, Backups, ListBackups, ListVolumes, Listed, Volume,
+};
 use crate::schedulers::{Api, Call, Calls, Connection, Reply};
 use crate::text::counted;
-use serde::Deserialize;
 use std::collections::BTreeMap;
 
 /// The maximum number of schedulers that are queried. The limit is low because a request handler
@@ -13,18 +14,6 @@ const SCHEDULERS_MAX: usize = 3;
 
 /// The maximum number of detached volumes that are named for one agent.
 const DETACHED_NAMED: usize = 10;
-
-/// A scheduler's response to `/v2/backups`.
-#[derive(Debug, Default, Deserialize)]
-pub struct Backups {
-    backups: Vec<Backup>,
-    /// The attached volumes.
-    volumes: Vec<BackupStatus>,
-    #[serde(default, rename = "namedBackups")]
-    named_backups: Vec<Backup>,
-    #[serde(default, rename = "namedVolumes")]
-    named_volumes: Vec<BackupStatus>,
-}
 
 /// The data of one app scheduler.
 #[derive(Debug, Default)]
@@ -41,9 +30,9 @@ pub(crate) fn read(context: &Context<'_>, with_backups: bool) -> Result<Vec<Stor
     let Some(first) = Connection::open(context, Api::Marathon, "") else {
         return Ok(Vec::new());
     };
-    let mut calls = vec![Call::get("/v2/volumes".to_string())];
+    let mut calls = vec![Call::question(&ListVolumes::default())];
     if with_backups {
-        calls.push(Call::get("/v2/backups".to_string()));
+        calls.push(Call::question(&ListBackups::default()));
     }
     let others = first.scheduler().others.iter().map(|(id, _)| id.as_str());
     let mut all = Vec::new();
@@ -113,14 +102,11 @@ impl Stored {
     /// For each app and named volume with backups on an agent, describes what remains without that
     /// agent.
     pub(super) fn backups_on(&self, agent_id: &str) -> Vec<String> {
-        let all = &self.backups;
-        let mut lines = Stored::remaining(&all.backups, &all.volumes, agent_id);
-        lines.extend(Stored::remaining(
-            &all.named_backups,
-            &all.named_volumes,
-            agent_id,
-        ));
-        lines
+        let of_kind = |is_named| {
+            let all = self.backups.clone().of_kind(is_named);
+            Stored::remaining(&all.backups, &all.volumes, agent_id)
+        };
+        [false, true].into_iter().flat_map(of_kind).collect()
     }
 
     fn remaining(backups: &[Backup], volumes: &[BackupStatus], agent_id: &str) -> Vec<String> {

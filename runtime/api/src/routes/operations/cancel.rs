@@ -3,9 +3,11 @@
 use super::find;
 use crate::act::Preview;
 use crate::answer::{Context, Given, Need, Parameters, Refusal, Stop};
+use crate::change::Change;
 use crate::rights::{Object, Verb};
+use crate::routes::change::{ChangeOptions, ChangeRequest, Changed, apply_on};
 use crate::routes::{Body, Method};
-use crate::schedulers::{Api, Connection, operations};
+use crate::schedulers::{Api, Connection};
 use crate::view::OperationRow;
 use serde::{Deserialize, Serialize};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -69,6 +71,20 @@ impl CancelRequest {
             expect: body.get("expect").to_owned(),
         }
     }
+
+    fn as_change(&self, operation: &str) -> ChangeRequest {
+        ChangeRequest {
+            change: Change::CancelOperation {
+                operation: operation.to_owned(),
+                abandon: self.force,
+            },
+            options: ChangeOptions {
+                dry_run: self.dry_run,
+                expect: self.expect.clone(),
+                ..ChangeOptions::default()
+            },
+        }
+    }
 }
 
 impl OperationRow {
@@ -99,26 +115,7 @@ impl OperationRow {
     }
 }
 
-fn effects(row: &OperationRow, reactivates: bool, force: bool) -> Vec<&'static str> {
-    if force {
-        return vec![
-            "The scheduler stops waiting for the agent to say which volume has the data.",
-            "Tasks start on the original volume, which may be EMPTY.",
-            "The new volumes are kept until you wipe them.",
-        ];
-    }
-    if row.is_kind(Kind::Convert) {
-        return vec![
-            "The data stays in its original volume, or returns to it. No definition changes.",
-            "Instances that were stopped start again, once the agent has confirmed that.",
-        ];
-    }
-    if row.framework_id.is_some() {
-        return vec![
-            "The new volumes are deleted, with the data that was copied into them.",
-            "The apps keep their current volumes. Instances that were stopped start again.",
-        ];
-    }
+fn effects(row: &OperationRow, reactivates: bool) -> Vec<&'static str> {
     let mut effects = vec!["No further task moves. Tasks that have moved do not move back."];
     if !row.deactivates() {
         return effects;
@@ -136,8 +133,9 @@ fn effects(row: &OperationRow, reactivates: bool, force: bool) -> Vec<&'static s
     effects
 }
 
-fn describe(row: &OperationRow, reactivates: bool, force: bool) -> Preview {
-    let effects = effects(row, reactivates, force);
+/// The preview for an operation of the master.
+fn describe(row: &OperationRow, reactivates: bool) -> Preview {
+    let effects = effects(row, reactivates);
     let mut hasher = DefaultHasher::new();
     (&row.id, row.started_at, &effects).hash(&mut hasher);
     Preview {
@@ -189,29 +187,23 @@ pub fn cancel(context: &Context<'_>, request: &CancelRequest) -> Result<Cancella
         let text = format!("It is too late to cancel {id}: it has reached the phase {phase}.");
         return Err(Refusal::Rejected(text).into());
     }
-    let preview = Box::new(describe(&row, reactivate, request.force));
+    if let Some(framework_id) = &row.framework_id {
+        let to = &mut Connection::to(context, Api::Marathon, framework_id)?;
+        for _ in 0..replies {
+            to.skip_reply();
+        }
+        return Ok(match apply_on(context, &request.as_change(id), to)? {
+            Changed::Planned(planned) => Cancellation::Preview(Box::new(planned.preview)),
+            Changed::Done(_) => Cancellation::Done(done),
+        });
+    }
+    let preview = Box::new(describe(&row, reactivate));
     if request.dry_run {
         return Ok(Cancellation::Preview(preview));
     }
     if let Some(mismatch) = preview.mismatch(&request.expect, None) {
         return Err(Refusal::Unconfirmed(mismatch, preview).into());
     }
-    let Some(framework_id) = &row.framework_id else {
-        return Err(Need::Cancel {
-            id: row.id,
-            reactivate,
-        }
-        .into());
-    };
-    let mut to = Connection::to(context, Api::Marathon, framework_id)?;
-    for _ in 0..replies {
-        to.skip_reply();
-    }
-    let [reply] = to.ask([operations::cancel(&row, &done.done, request.force)])?;
-    match reply.check() {
-        // The operation has advanced since it was read.
-        Err(Refusal::Invalid(text)) => Err(Refusal::Rejected(text).into()),
-        Err(refusal) => Err(refusal.into()),
-        Ok(()) => Ok(Cancellation::Done(done)),
-    }
+    let id = row.id;
+    Err(Need::Cancel { id, reactivate }.into())
 }

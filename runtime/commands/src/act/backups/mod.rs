@@ -1,10 +1,10 @@
 //! `tepui backups`: the place outside for backups of volumes and of the cluster's state.
 
-mod checks;
 mod show;
 pub mod storage;
 
 use super::steps::{after, consents, done, failed, until};
+use super::volumes::checks;
 use super::{Consent, setup};
 use crate::contexts::To;
 use crate::failure::Failure;

@@ -1,6 +1,5 @@
 //! `tepui backups` without a subcommand: what a total loss would lose now.
 
-use super::super::service::Service;
 use super::super::volumes::backups::{Backup, Backups};
 use crate::failure::Failure;
 use crate::session::Session;
@@ -93,8 +92,7 @@ pub(super) fn write(
              names a place outside."
         ));
     };
-    let service = &mut Service::named(session, None)?;
-    let all = Backups::read(session, service)?.merged();
+    let all = Backups::list(session, "")?;
     let mut lines = recovery(place);
     lines.push(match place.read_only {
         true => format!("This trial cluster only reads the backups in {url}."),

@@ -10,21 +10,24 @@
 //! The follower reads through the masters, also for an app scheduler's operation. They find the
 //! scheduler's leading instance, and wake the command as soon as a step is stored.
 
-use crate::act::service::{Service, advised};
+use crate::act::steps::advised;
 use crate::failure::{Failure, code};
 use crate::session::{Session, encoded};
 use crate::text::{command, plain};
 use serde::de::IgnoredAny;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::hash::{BuildHasher, RandomState};
 use std::pin::Pin;
 use std::time::Duration;
+use tepui_api::change::Change;
 use tepui_api::error::ErrorCode;
+use tepui_api::routes::change::{ChangeOptions, ChangeRequest};
 use tepui_api::routes::operations::CancelRequest;
 use tepui_api::schedulers::with_query;
 use tepui_api::time::{MINUTE, Moment, SECOND};
 use tepui_api::view::OperationRow;
 use tepui_core::procedure::{Kind, Outcome, ProcedureId};
+use tokio::runtime::Runtime;
 
 /// The longest pause between two reads. A stored step ends it early.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -174,9 +177,9 @@ impl Follower {
         result
     }
 
-    /// Runs `work`, the upload for an operation of `service`, on that service's runtime. Meanwhile
-    /// it watches the operation and renews the upload's lease. Afterwards it reports the upload as
-    /// complete; continue with [`Self::finish`].
+    /// Runs `work`, the upload for the operation, on `runtime`. Meanwhile it watches the operation
+    /// and renews the upload's lease. Afterwards it reports the upload as complete; continue with
+    /// [`Self::finish`].
     ///
     /// # Errors
     /// As [`Self::until`]; `work` is then abandoned. If `work` fails, the operation is cancelled,
@@ -184,11 +187,9 @@ impl Follower {
     pub fn upload(
         &mut self,
         session: &mut Session<'_, '_>,
-        service: &mut Service,
+        runtime: &Runtime,
         mut work: Pin<&mut dyn Future<Output = Result<(), Failure>>>,
     ) -> Result<(), Failure> {
-        let id = self.id.clone();
-        let path = |verb: &str| format!("/v2/operations/{id}/{verb}");
         let mut renewed_at = Moment(0);
         loop {
             if self.is_interrupted(session) {
@@ -196,11 +197,11 @@ impl Follower {
             }
             if session.now().since(renewed_at) >= RENEW_EVERY {
                 // The lease outlasts several failures, and the read below reports their cause.
-                let _ = service.call(session, "POST", &path("renew"), &Value::Null);
+                let _ = self.report_upload(session, false);
                 renewed_at = session.now();
             }
             let slice = async { tokio::time::timeout(PAUSE, work.as_mut()).await };
-            match service.runtime.block_on(slice) {
+            match runtime.block_on(slice) {
                 Ok(Ok(())) => break,
                 Ok(Err(failure)) => return Err(self.abandon(session, &failure)),
                 Err(_) => {}
@@ -212,9 +213,7 @@ impl Follower {
             }
         }
         // If this keeps failing, the lease expires, and that ends the operation.
-        while !self.is_interrupted(session)
-            && (service.call(session, "POST", &path("uploaded"), &Value::Null)).is_err()
-        {
+        while !self.is_interrupted(session) && self.report_upload(session, true).is_err() {
             if let Some(row) = self.look(session)?
                 && !row.is_running()
             {
@@ -223,6 +222,22 @@ impl Follower {
             session.around.world.sleep(PAUSE);
         }
         Ok(())
+    }
+
+    /// A repeated report is harmless, so it needs no request key.
+    fn report_upload(&self, session: &mut Session<'_, '_>, finished: bool) -> Result<(), Failure> {
+        let request = ChangeRequest {
+            change: Change::ReportUpload {
+                operation: self.id.clone(),
+                finished,
+            },
+            options: ChangeOptions {
+                framework: self.framework_id.clone(),
+                ..ChangeOptions::default()
+            },
+        };
+        let answer = session.post::<IgnoredAny>("change", &json!(request).to_string());
+        answer.map(drop)
     }
 
     /// Cancels the operation because the command's own part has failed. Returns the error to

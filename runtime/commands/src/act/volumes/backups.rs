@@ -3,7 +3,7 @@
 use super::named::{self, Meaning};
 use super::transfer::{Endpoint, save_to_file};
 use super::{Listed, is_chosen};
-use crate::act::service::{Service, absolute, failed};
+use crate::act::steps::{absolute, failed};
 use crate::failure::Failure;
 use crate::find::short;
 use crate::list::Shown;
@@ -11,10 +11,10 @@ use crate::session::{Session, encoded};
 use crate::table::{Cell, Head, Table};
 use crate::text::{Tone, bytes, command, counted, json_line};
 use clap::Args;
-use serde::Deserialize;
 use std::path::PathBuf;
-use tepui_api::change::data::Warning;
-use tepui_api::schedulers::storage::{BackupStatus, SHORT_ID};
+use tepui_api::change::words::volumes::earlier_data;
+use tepui_api::schedulers::storage::{self, BackupStatus, SHORT_ID};
+use tepui_api::schedulers::with_query;
 use tepui_api::time::{Moment, span};
 
 pub use tepui_api::schedulers::storage::Backup;
@@ -43,49 +43,47 @@ pub struct Save {
     force: bool,
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default)]
 pub struct Backups {
     pub backups: Vec<Backup>,
     pub volumes: Vec<BackupStatus>,
-    #[serde(default, rename = "namedBackups")]
-    named_backups: Vec<Backup>,
-    #[serde(default, rename = "namedVolumes")]
-    named_volumes: Vec<BackupStatus>,
 }
 
 impl Backups {
-    pub fn read(session: &mut Session<'_, '_>, service: &mut Service) -> Result<Backups, Failure> {
-        service.get(session, "/v2/backups")
+    /// The backups of all apps and named volumes. `framework` is empty for the default scheduler.
+    pub fn list(session: &mut Session<'_, '_>, framework: &str) -> Result<Backups, Failure> {
+        Backups::of(session, framework, "")
     }
 
-    /// Keeps the backups of apps, or else those of named volumes. The name of a volume then takes
-    /// the place of an app.
-    pub fn of_kind(mut self, is_named: bool) -> Backups {
-        if is_named {
-            self.backups = std::mem::take(&mut self.named_backups);
-            self.volumes = std::mem::take(&mut self.named_volumes);
-            for one in &mut self.backups {
-                one.app_id = one.owner().to_owned();
-            }
-            for one in &mut self.volumes {
-                one.app_id = one.volume.clone().unwrap_or_default();
-            }
+    /// Reads all pages of the backups of the app and the named volume with this name.
+    pub fn of(
+        session: &mut Session<'_, '_>,
+        framework: &str,
+        name: &str,
+    ) -> Result<Backups, Failure> {
+        let mut all = Backups::default();
+        let mut next = Some(String::new());
+        while let Some(after) = next {
+            let parameters = [("framework", framework), ("name", name), ("after", &after)];
+            let page: storage::Backups = session.view(&with_query("backups", &parameters))?;
+            all.backups.extend(page.backups);
+            all.volumes.extend(page.volumes);
+            next = page.next.filter(|next| *next > after);
         }
-        self
+        Ok(all)
     }
 
-    /// Keeps the backups of both kinds in one list.
-    pub fn merged(mut self) -> Backups {
-        self.backups.append(&mut self.named_backups);
-        self.volumes.append(&mut self.named_volumes);
+    /// Keeps the backups of apps, or else those of named volumes.
+    pub fn of_kind(mut self, is_named: bool) -> Backups {
+        self.backups.retain(|one| one.volume.is_some() == is_named);
+        self.volumes.retain(|one| one.volume.is_some() == is_named);
         self
     }
 
     /// What the argument of a command about backups means. It may also be the ID of a backup.
-    pub fn meaning(self, argument: &str, listed: &Listed) -> Result<Meaning, Failure> {
-        let all = self.merged();
-        match Meaning::of(argument, listed, &all.backups)? {
-            Meaning::Own(id) if all.by_id(&id).is_ok_and(|one| one.volume.is_some()) => {
+    pub fn meaning(&self, argument: &str, listed: &Listed) -> Result<Meaning, Failure> {
+        match Meaning::of(argument, listed, &self.backups)? {
+            Meaning::Own(id) if self.by_id(&id).is_ok_and(|one| one.volume.is_some()) => {
                 Ok(Meaning::Named(id))
             }
             other => Ok(other),
@@ -93,7 +91,7 @@ impl Backups {
     }
 
     pub fn of_app<'b>(&'b self, app: &'b str) -> impl Iterator<Item = &'b Backup> {
-        (self.backups.iter()).filter(move |one| one.app_id == app && !one.is_deleted())
+        (self.backups.iter()).filter(move |one| one.owner() == app && !one.is_deleted())
     }
 
     /// Resolves a backup's id, or a start of it that has at least as many characters as the table
@@ -144,15 +142,15 @@ impl Backups {
     /// Names the newest backup of the app's earlier volumes, if `chosen` is of an attached one. An
     /// app that has started empty soon has a backup of its own, which lacks the earlier data.
     pub fn earlier_data(&self, chosen: &Backup, now: Moment) -> Option<String> {
-        let app = &chosen.app_id;
+        let app = chosen.owner();
         // With several instances, an earlier volume may have belonged to another one.
-        let attached = self.volumes.iter().filter(|one| one.app_id == *app);
+        let attached = self.volumes.iter().filter(|one| one.owner() == app);
         if !self.is_of_attached_volume(chosen) || attached.count() > 1 {
             return None;
         }
         let earlier = (self.of_app(app)).filter(|one| !self.is_of_attached_volume(one));
         let newest = earlier.max_by_key(|one| one.taken_at)?;
-        Warning::earlier_data(newest).text(app, now)
+        Some(earlier_data(app, newest, now))
     }
 
     /// Where a backup can be downloaded. If it cannot, the failure says how to restore the next
@@ -160,7 +158,6 @@ impl Backups {
     pub fn endpoint(
         &self,
         session: &Session<'_, '_>,
-        service: &Service,
         backup: &Backup,
         app: &str,
     ) -> Result<Endpoint, Failure> {
@@ -178,7 +175,7 @@ impl Backups {
             "unreachable" => format!("{place} does not respond"),
             "missing" => format!("{place} no longer has it"),
             "damaged" => String::from("it is damaged"),
-            _ => return Endpoint::at(session, service, &backup.agent_id, &place, path),
+            _ => return Endpoint::at(session, &backup.agent_id, &place, path),
         };
         let now = session.now();
         let others = self.backups.iter().filter(|one| {
@@ -201,22 +198,16 @@ impl Backups {
     }
 }
 
-pub fn list(
-    session: &mut Session<'_, '_>,
-    service: &mut Service,
-    listed: &Listed,
-    flags: &List,
-) -> Result<(), Failure> {
+pub fn list(session: &mut Session<'_, '_>, listed: &Listed, flags: &List) -> Result<(), Failure> {
     flags
         .shown
         .list(session, flags.json, &["id"], &mut |session, is_json| {
-            print_list(session, service, listed, flags.app.as_deref(), is_json)
+            print_list(session, listed, flags.app.as_deref(), is_json)
         })
 }
 
 fn print_list(
     session: &mut Session<'_, '_>,
-    service: &mut Service,
     listed: &Listed,
     group: Option<&str>,
     is_json: bool,
@@ -224,8 +215,7 @@ fn print_list(
     let Backups {
         mut backups,
         mut volumes,
-        ..
-    } = Backups::read(session, service)?.merged();
+    } = Backups::list(session, &listed.framework_id)?;
     let mounted = named::chosen(listed, group);
     let is_wanted = |app: &str, volume: Option<&str>| {
         is_chosen(volume.unwrap_or(app), group)
@@ -251,7 +241,7 @@ fn print_list(
     }
     let mut notes = Vec::new();
     for status in &volumes {
-        let owner = status.volume.as_ref().unwrap_or(&status.app_id);
+        let owner = status.owner();
         let failed = status.failure.iter();
         notes.extend(failed.map(|why| format!("The last backup of {owner} failed: {why}")));
         let active = status.activity.iter();
@@ -310,14 +300,10 @@ fn table(session: &mut Session<'_, '_>, backups: &[Backup]) -> Result<(), Failur
     Ok(table.write(session.around.out, rows.collect())?)
 }
 
-pub fn save(
-    session: &mut Session<'_, '_>,
-    service: &mut Service,
-    listed: &Listed,
-    flags: &Save,
-) -> Result<(), Failure> {
-    let meaning = Backups::read(session, service)?.meaning(&flags.name, listed)?;
-    let all = Backups::read(session, service)?.of_kind(meaning.is_named());
+pub fn save(session: &mut Session<'_, '_>, listed: &Listed, flags: &Save) -> Result<(), Failure> {
+    let all = Backups::list(session, &listed.framework_id)?;
+    let meaning = all.meaning(&flags.name, listed)?;
+    let all = all.of_kind(meaning.is_named());
     let copies = named::as_owned(listed);
     let volumes = if meaning.is_named() {
         &copies
@@ -335,18 +321,19 @@ pub fn save(
             _ => return Err(super::several(&app, "specify a backup by its ID")),
         }
     };
-    let source = all.endpoint(session, service, backup, backup.owner())?;
+    let source = all.endpoint(session, backup, backup.owner())?;
     let text = format!("Saving the backup of {}.", backup.age(session.now()));
     session.hint(format_args!("{text}"));
     if let Some(text) = all.earlier_data(backup, session.now()) {
         session.hint(format_args!("{}", session.shown(&text)));
     }
-    save_to_file(session, service, &source, &flags.file, flags.force)
+    save_to_file(session, &source, &flags.file, flags.force)
 }
 
 /// Says that a destroyed app's backups remain.
-pub fn name_remaining(session: &mut Session<'_, '_>, service: &mut Service, app: &str) {
-    let count = Backups::read(session, service).map_or(0, |all| all.of_app(app).count());
+pub fn name_remaining(session: &mut Session<'_, '_>, framework: &str, app: &str) {
+    let all = Backups::of(session, framework, app).unwrap_or_default();
+    let count = all.of_kind(false).of_app(app).count();
     if count > 0 {
         let wipe = command(&["volumes", "wipe-backup", app, "--all"]);
         let count = counted(count, "backups");
@@ -386,7 +373,6 @@ mod tests {
                 requested: false,
                 ..BackupStatus::default()
             }],
-            ..Backups::default()
         };
         let advice = all.earlier_data(&all.backups[0], Moment(0)).unwrap();
         assert!(advice.contains("--backup old"), "{advice}");

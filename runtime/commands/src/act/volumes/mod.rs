@@ -2,14 +2,15 @@
 
 pub(super) mod backups;
 mod change;
+pub(super) mod checks;
 pub(super) mod named;
 mod transfer;
 
 use super::Consent;
 use super::agents::host_names;
-use super::service::{Service, absolute};
+use super::steps::absolute;
 use crate::contexts::To;
-use crate::failure::{Failure, code};
+use crate::failure::Failure;
 use crate::find::short;
 use crate::list::{Shown, refuse_before_subcommand, span};
 use crate::session::Session;
@@ -20,6 +21,7 @@ use named::Meaning;
 use std::path::PathBuf;
 use std::time::Duration;
 use tepui_api::schedulers::storage::{Listed, Volume};
+use tepui_api::schedulers::with_query;
 
 /// Flags of `tepui volumes`.
 #[derive(Clone, Debug, Args)]
@@ -213,46 +215,30 @@ fn name_deletions(session: &mut Session<'_, '_>, listed: &Listed, wanted: Option
     }
 }
 
-fn read(session: &mut Session<'_, '_>, service: &mut Service) -> Result<Vec<Volume>, Failure> {
-    Ok(service.get::<Listed>(session, "/v2/volumes")?.volumes)
-}
-
-/// Refuses to go on if destroying this app or group would delete its volumes at once.
-pub(super) fn require_retention(
-    session: &mut Session<'_, '_>,
-    framework: Option<&str>,
-    name: &str,
-    is_group: bool,
-) -> Result<(), Failure> {
-    let listed: Listed = Service::named(session, framework)?.get(session, "/v2/volumes")?;
-    let is_lost = |one: &Volume| match is_group {
-        true => is_chosen(&one.app_id, Some(name)),
-        false => one.app_id == absolute(name),
-    };
-    if listed.keep_seconds > 0 || !listed.volumes.iter().any(is_lost) {
-        return Ok(());
+/// Reads all pages of the volumes. `framework` is empty for the default scheduler.
+fn read(session: &mut Session<'_, '_>, framework: &str) -> Result<Listed, Failure> {
+    let path = |after: &str| with_query("volumes", &[("framework", framework), ("after", after)]);
+    let mut all: Listed = session.view(&path(""))?;
+    while let Some(after) = all.next.take() {
+        let page: Listed = session.view(&path(&after))?;
+        all.volumes.extend(page.volumes);
+        all.deleting.extend(page.deleting);
+        all.named_volumes.extend(page.named_volumes);
+        all.named_deleting.extend(page.named_deleting);
+        all.next = page.next.filter(|next| *next > after);
     }
-    let mut words = vec!["destroy", name];
-    words.extend(is_group.then_some("--group"));
-    let text = format!(
-        "nothing was changed: this scheduler would also delete the volumes of {name} at once. To \
-         delete them too, run: {}",
-        command(&words)
-    );
-    Err(Failure::new(code::REFUSED, session.shown(&text)))
+    Ok(all)
 }
 
 /// Lists the app's volumes that remain after its attached volumes were wiped. They may be the only
 /// copy of earlier data, so the user decides whether to delete them.
 pub fn name_others(session: &mut Session<'_, '_>, framework: Option<&str>, app: &str) {
+    let framework = framework.unwrap_or_default();
     // Ignore errors: the app is already destroyed.
-    let Ok(mut service) = Service::named(session, framework) else {
-        return;
-    };
-    let all = read(session, &mut service);
+    let listed = read(session, framework).unwrap_or_default();
     let app = absolute(app);
-    backups::name_remaining(session, &mut service, &app);
-    for one in all.iter().flatten() {
+    backups::name_remaining(session, framework, &app);
+    for one in &listed.volumes {
         if one.app_id == app && !one.is_attached() {
             let state = &one.state;
             let wipe = command(&["volumes", "wipe", &one.id]);
@@ -317,12 +303,7 @@ fn several(app: &str, advice: &str) -> Failure {
 
 impl Verb {
     /// Finds the app or the named volumes that the subcommand is about.
-    fn meaning(
-        &self,
-        session: &mut Session<'_, '_>,
-        service: &mut Service,
-        listed: &Listed,
-    ) -> Result<Meaning, Failure> {
+    fn meaning(&self, session: &mut Session<'_, '_>, listed: &Listed) -> Result<Meaning, Failure> {
         let of = |argument: &str| Meaning::of(argument, listed, &[]);
         Ok(match self {
             Verb::Save(transfer::Save { name, .. })
@@ -339,7 +320,7 @@ impl Verb {
             },
             Verb::SetAside { id, .. } | Verb::Wipe { id, .. } => of(id)?.without_mounts(),
             Verb::WipeBackup { name, .. } => {
-                let all = backups::Backups::read(session, service)?;
+                let all = backups::Backups::list(session, &listed.framework_id)?;
                 all.meaning(name, listed)?.without_mounts()
             }
             Verb::Rename { name, .. } => Meaning::Named(absolute(name.trim_prefix(named::VOLUME))),
@@ -352,7 +333,7 @@ impl Verb {
 }
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
-    let mut service = Service::named(session, flags.framework.as_deref())?;
+    let framework = flags.framework.as_deref().unwrap_or_default();
     let Some(verb) = &flags.verb else {
         let wanted = flags.app.as_deref();
         return flags.shown.list(
@@ -360,7 +341,7 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
             flags.json,
             &["id", "name"],
             &mut |session, is_json| {
-                let listed: Listed = service.get(session, "/v2/volumes")?;
+                let listed = read(session, framework)?;
                 list(session, &listed, wanted, is_json)?;
                 if !is_json {
                     name_deletions(session, &listed, wanted);
@@ -370,27 +351,27 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
         );
     };
     refuse_before_subcommand(&flags.shown)?;
-    let listed: Listed = service.get(session, "/v2/volumes")?;
-    let meaning = verb.meaning(session, &mut service, &listed)?;
+    let listed = read(session, framework)?;
+    let meaning = verb.meaning(session, &listed)?;
     let is_named = meaning.is_named();
     let copies = named::as_owned(&listed);
     let all = if is_named { &copies } else { &listed.volumes };
     let mut at = change::Changer {
         session,
-        service,
+        framework: &listed.framework_id,
         all,
         is_named,
-        listed: &listed,
     };
     // For the commands that take an owner, the ID of a copy stands for its named volume.
     let owner = |name: &str| match copies.iter().find(|one| is_named && one.id == name) {
         Some(copy) => copy.owner().to_owned(),
         None => absolute(name),
     };
+    let exact = if is_named { named::copy } else { by_id };
     match verb {
         Verb::Save(flags) => {
             let find = if is_named { named::copy } else { one };
-            transfer::save(at.session, &at.service, find(all, meaning.only()?)?, flags)
+            transfer::save(at.session, find(all, meaning.only()?)?, flags)
         }
         Verb::Restore {
             file,
@@ -424,24 +405,21 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
         Verb::TakeBack { replace, .. } if is_named && !replace.is_empty() => Err(Failure::usage(
             "--replace does not apply to a named volume, which has only one current copy",
         )),
-        Verb::TakeBack { steps, .. } if is_named => at.take_back_named(meaning.only()?, *steps),
         Verb::TakeBack { replace, steps, .. } => at.take_back(meaning.only()?, replace, *steps),
         // All volumes of an app are in one set, so any of them stands for it.
         Verb::Move { agent, steps, .. } if is_named => {
             at.relocate_named(&meaning.all()[0], agent, *steps)
         }
         Verb::Move { agent, steps, .. } => at.relocate(meaning.only()?, agent, *steps),
-        Verb::SetAside { consent, .. } if is_named => at.set_aside_named(meaning.only()?, *consent),
-        Verb::SetAside { consent, .. } => at.set_aside(by_id(all, meaning.only()?)?, *consent),
-        Verb::Backups(flags) => backups::list(at.session, &mut at.service, &listed, flags),
+        Verb::SetAside { consent, .. } => at.set_aside(exact(all, meaning.only()?)?, *consent),
+        Verb::Backups(flags) => backups::list(at.session, &listed, flags),
         Verb::Backup { timeout, .. } => {
             let mut names = meaning.all().iter();
             names.try_for_each(|name| at.back_up(&owner(name), *timeout))
         }
-        Verb::SaveBackup(flags) => backups::save(at.session, &mut at.service, &listed, flags),
+        Verb::SaveBackup(flags) => backups::save(at.session, &listed, flags),
         Verb::WipeBackup { all, consent, .. } => at.wipe_backups(meaning.only()?, *all, *consent),
-        Verb::Wipe { consent, .. } if is_named => at.wipe_named(meaning.only()?, *consent),
-        Verb::Wipe { consent, .. } => at.wipe(by_id(all, meaning.only()?)?, *consent),
+        Verb::Wipe { consent, .. } => at.wipe(exact(all, meaning.only()?)?, *consent),
     }
 }
 

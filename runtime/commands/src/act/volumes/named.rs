@@ -1,7 +1,7 @@
 //! Finds out whether an argument means an app or a named volume, and lists named volumes.
 
 use super::{Listed, Volume, host_names, is_chosen};
-use crate::act::service::{absolute, failed};
+use crate::act::steps::{absolute, failed};
 use crate::failure::Failure;
 use crate::find::short;
 use crate::session::Session;

@@ -1,17 +1,17 @@
 //! Copies archives of volumes from and to agents.
 
 use super::Volume;
-use crate::act::service::{Service, advised, failed, refusal, whole};
+use crate::act::steps::{advised, failed};
 use crate::agents::find_agent;
+use crate::credentials;
 use crate::exec::signals::EndSignals;
 use crate::failure::{Failure, code};
 use crate::session::{Session, encoded};
-use crate::text::{bytes, command};
+use crate::text::{bytes, command, cut};
 use clap::Args;
-use http_body_util::{BodyExt, Empty};
+use http_body_util::{BodyExt, Empty, Limited};
 use hyper::body::{Body, Bytes, Incoming};
 use hyper::{Request, Response};
-use serde::Deserialize;
 use std::convert::Infallible;
 use std::fmt::Display;
 use std::fs::File;
@@ -21,12 +21,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tepui_api::error::ErrorCode;
 use tepui_api::schedulers::named_volumes::NamedVolume;
+use tepui_api::schedulers::operations::Upload;
 use tepui_core::ids::AgentId;
 use tepui_http::Link;
 use tepui_process::http::client::Expect;
 use tepui_process::http::records::Records;
 use tepui_process::net::find::Masters;
 use tepui_process::net::socket::TcpTimeouts;
+use tokio::runtime::{Builder, Runtime};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -35,6 +37,7 @@ const CHUNKS_MAX: usize = 4;
 
 /// The maximum size of an error message read from an agent.
 const REASON_BYTES_MAX: usize = 64 << 10;
+const REASON_COLUMNS_MAX: usize = 1000;
 
 /// How long to retry while the agent is not ready. The scheduler reports a new volume or a stopped
 /// task slightly before the agent has finished.
@@ -43,7 +46,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 /// How long a request is repeated while the scheduler or the masters elect a leader.
 pub const ELECTION: Duration = Duration::from_secs(30);
-pub const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// The idle timeout while downloading an archive.
 const STALL: Duration = Duration::from_secs(120);
@@ -85,27 +88,22 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    fn of(
-        session: &Session<'_, '_>,
-        service: &Service,
-        volume: &Volume,
-    ) -> Result<Endpoint, Failure> {
+    fn of(session: &Session<'_, '_>, volume: &Volume) -> Result<Endpoint, Failure> {
         let ids = Vec::from_iter(volume.paths.iter().map(|one| encoded(&one.persistence_id)));
         let role = encoded(&volume.role);
         let path = format!("/volumes/archive?role={role}&ids={}", ids.join(","));
-        Endpoint::at(session, service, &volume.agent_id, &volume.place(), path)
+        Endpoint::at(session, &volume.agent_id, &volume.place(), path)
     }
 
     /// An archive at this URL path of an agent. `place` names the agent in messages.
     pub fn at(
         session: &Session<'_, '_>,
-        service: &Service,
         agent_id: &str,
         place: &str,
         path: String,
     ) -> Result<Endpoint, Failure> {
         let masters = session.target.masters.parse().map_err(Failure::usage)?;
-        (service.runtime).block_on(Endpoint::find(&masters, agent_id, place, path))
+        runtime()?.block_on(Endpoint::find(&masters, agent_id, place, path))
     }
 
     async fn find(
@@ -123,6 +121,24 @@ impl Endpoint {
 
     fn broken(&self, why: impl Display) -> Failure {
         unavailable(format!("the transfer with {} failed: {why}", self.address))
+    }
+
+    fn refusal(&self, status: u16, body: &[u8]) -> Failure {
+        let address = &self.address;
+        if let Some(refused) = credentials::refusal(address, status, body) {
+            return Failure::new(code::REFUSED, refused.message);
+        }
+        let text = String::from_utf8_lossy(body);
+        let text = cut(text.trim(), REASON_COLUMNS_MAX);
+        Failure {
+            code: if status == 404 {
+                code::MISSING
+            } else {
+                code::FAILED
+            },
+            cause: Some(ErrorCode::of_message(status, &text)),
+            ..failed(format!("{address} returned {status}: {text}"))
+        }
     }
 
     async fn send<B>(&self, method: &str, body: B) -> Result<Response<Incoming>, Failure>
@@ -154,9 +170,11 @@ impl Endpoint {
             if status == 200 {
                 return Ok(answer.into_body());
             }
-            let why = whole(answer.into_body(), REASON_BYTES_MAX).await;
+            let why = Limited::new(answer.into_body(), REASON_BYTES_MAX)
+                .collect()
+                .await;
             if ![404, 409, 503].contains(&status) || Instant::now() > end {
-                return Err(refusal(&self.address, status, &why.unwrap_or_default()));
+                return Err(self.refusal(status, &why.unwrap_or_default().to_bytes()));
             }
             sleep(PAUSE).await;
         }
@@ -226,40 +244,32 @@ fn unavailable(message: String) -> Failure {
     }
 }
 
-/// Where an operation expects a file.
-#[derive(Deserialize)]
-pub struct Upload {
-    host: String,
-    path: String,
+/// A runtime for one transfer.
+pub fn runtime() -> Result<Runtime, Failure> {
+    let runtime = Builder::new_current_thread().enable_all().build();
+    runtime.map_err(|error| failed(error.to_string()))
 }
 
-impl Upload {
-    /// Finds the agent and sends it the file. Both need a leading master, which checks the caller's
-    /// token, so this starts again for as long as an election may take.
-    pub async fn send(
-        &self,
-        masters: &Masters,
-        agent_id: &str,
-        file: &Path,
-    ) -> Result<(), Failure> {
-        let attempt = async || {
-            let target = Endpoint::find(masters, agent_id, &self.host, self.path.clone()).await?;
-            target.fill(file).await
+/// Finds the agent and sends it the file. Both need a leading master, which checks the caller's
+/// token, so this starts again for as long as an election may take.
+pub async fn send_file(to: &Upload, masters: &Masters, file: &Path) -> Result<(), Failure> {
+    let attempt = async || {
+        let target = Endpoint::find(masters, &to.agent_id, &to.host, to.path.clone()).await?;
+        target.fill(file).await
+    };
+    let mut end = None;
+    loop {
+        let Err(why) = attempt().await else {
+            return Ok(());
         };
-        let mut end = None;
-        loop {
-            let Err(why) = attempt().await else {
-                return Ok(());
-            };
-            let is_transient = matches!(
-                why.cause,
-                Some(ErrorCode::Unavailable | ErrorCode::NoLeader)
-            );
-            if !is_transient || Instant::now() > *end.get_or_insert(Instant::now() + ELECTION) {
-                return Err(why);
-            }
-            sleep(RETRY_PAUSE).await;
+        let is_transient = matches!(
+            why.cause,
+            Some(ErrorCode::Unavailable | ErrorCode::NoLeader)
+        );
+        if !is_transient || Instant::now() > *end.get_or_insert(Instant::now() + ELECTION) {
+            return Err(why);
         }
+        sleep(RETRY_PAUSE).await;
     }
 }
 
@@ -352,12 +362,7 @@ async fn read_file(
     }
 }
 
-pub fn save(
-    session: &mut Session<'_, '_>,
-    service: &Service,
-    volume: &Volume,
-    flags: &Save,
-) -> Result<(), Failure> {
+pub fn save(session: &mut Session<'_, '_>, volume: &Volume, flags: &Save) -> Result<(), Failure> {
     if volume.task_id.is_some() && !flags.live {
         if let Some(name) = &volume.name {
             let users = NamedVolume::from(volume).users();
@@ -371,15 +376,14 @@ pub fn save(
             command(&["scale", &volume.app_id, "0"])
         )));
     }
-    let mut source = Endpoint::of(session, service, volume)?;
+    let mut source = Endpoint::of(session, volume)?;
     source.path += &format!("&live={}", flags.live);
-    save_to_file(session, service, &source, &flags.file, flags.force)
+    save_to_file(session, &source, &flags.file, flags.force)
 }
 
 /// Downloads an archive. The file appears only when it is complete.
 pub fn save_to_file(
     session: &mut Session<'_, '_>,
-    service: &Service,
     source: &Endpoint,
     path: &Path,
     overwrites: bool,
@@ -401,8 +405,8 @@ pub fn save_to_file(
         .filter(|directory| *directory != Path::new(""))
         .unwrap_or(Path::new("."));
     // Catch signals, so that Ctrl-C does not leave an incomplete file behind.
-    let mut signals = service
-        .runtime
+    let runtime = runtime()?;
+    let mut signals = runtime
         .block_on(async { EndSignals::listen() })
         .map_err(|why| failed(why.message))?;
     let mut name = tempfile::Builder::new();
@@ -412,7 +416,7 @@ pub fn save_to_file(
         .tempfile_in(directory)
         .map_err(unwritable)?;
     let write = async |chunk: Bytes| part.write_all(&chunk).map_err(unwritable);
-    let size = service.runtime.block_on(async {
+    let size = runtime.block_on(async {
         tokio::select! {
             size = source.download(write) => size,
             number = signals.next() => Err(Failure::new(128 + number as u8, "")),
@@ -472,10 +476,12 @@ mod tests {
         let mut file = tempfile::NamedTempFile::new().unwrap();
         file.write_all(b"the archive").unwrap();
         let upload = Upload {
+            agent_id: String::from("S1"),
             host: String::from("host1"),
+            agent_port: 0,
             path: String::from("/volumes/import"),
         };
-        let result = upload.send(&masters, "S1", file.path()).await;
+        let result = send_file(&upload, &masters, file.path()).await;
         let count = requests.lock().unwrap().matches("the archive").count();
         (result.map_err(|why| why.message), count)
     }

@@ -26,6 +26,7 @@ mod snapshot;
 mod subscriptions;
 mod tasks;
 mod usage;
+mod volume_changes;
 mod volumes;
 
 pub use rights::{PATHS, need};

@@ -5,29 +5,29 @@ pub(super) mod agents;
 
 use super::call::{Answer, Call, existing, json};
 use super::rights::sees;
+use super::volume_changes::Terms;
 use crate::marathon::error::Error;
 use crate::marathon::write;
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use serde::Deserialize;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tepui_api::change::data::NewVolume;
 use tepui_api::schedulers::storage::SHORT_ID;
+use tepui_api::view::OperationRow;
 use tepui_core::access::Action;
 use tepui_core::ids::AgentId;
 use tepui_core::model::MOUNTS_MAX;
 use tepui_core::procedure::{ProcedureId, Start, TIMEOUT_MAX};
 use tepui_http::excerpt;
 use tepui_services::{
-    ConvertedVolume, Error as Rejected, PathId, ProcedureOrder, ProcedureRequest, RefusalReason,
-    Reply, Request, RestoreSource, Services, VolumePlan, VolumeProcedure, VolumeWork,
+    ConvertedVolume, Error as Rejected, PathId, ProcedureControl, ProcedureOrder, RefusalReason,
+    Reply, RestoreSource, Services, VolumeChange, VolumeEffect, VolumeProcedure, VolumeWork,
 };
 
 /// The default of `waitSeconds`.
 const WAIT: Duration = Duration::from_secs(300);
-/// How long an agent may take to connect again after a restart or an election.
-const RECONNECT: Duration = Duration::from_secs(3);
-const PAUSE: Duration = Duration::from_millis(250);
 
 /// The body of `POST /v2/operations`.
 #[derive(Deserialize)]
@@ -51,12 +51,11 @@ struct Body {
     wait_seconds: Option<u64>,
 }
 
-/// A named volume that a conversion creates.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct NewVolume {
-    volume: String,
-    path: Option<String>,
+/// The id and the time limits of a new operation.
+pub struct Schedule<'a> {
+    pub id: &'a str,
+    pub timeout_seconds: Option<u64>,
+    pub wait_seconds: Option<u64>,
 }
 
 fn named_volume(name: &str, path: &str) -> Result<PathId, Error> {
@@ -73,21 +72,6 @@ fn required<'a>(value: Option<&'a String>, path: &str) -> Result<&'a String, Err
 }
 
 impl Body {
-    fn start(&self, call: &Call) -> Result<Start, Error> {
-        let id = match &self.id {
-            None if call.is_dry_run()? => "dry-run",
-            id => required(id.as_ref(), "/id")?,
-        };
-        let problem = "must have 1 to 64 lower-case letters, digits and hyphens";
-        Ok(Start {
-            id: ProcedureId::parse(id).ok_or_else(|| Error::invalid_at("/id", problem))?,
-            author: call.caller.name().map(String::from),
-            timeout: self
-                .timeout_seconds
-                .map_or(TIMEOUT_MAX, Duration::from_secs),
-        })
-    }
-
     /// Refuses an unknown kind, and the fields that the kind does not use.
     fn check_fields(&self) -> Result<(), Error> {
         let allowed: &[&str] = match &*self.kind {
@@ -140,23 +124,6 @@ impl Body {
         Ok(id)
     }
 
-    fn new_volumes(&self) -> Result<Vec<ConvertedVolume>, Error> {
-        let given = self.to.as_deref().unwrap_or_default();
-        if !(1..=MOUNTS_MAX).contains(&given.len()) {
-            return Err(Error::invalid_at(
-                "/to",
-                format!("must have 1 to {MOUNTS_MAX} volumes"),
-            ));
-        }
-        let mut volumes = Vec::new();
-        for one in given {
-            let id = named_volume(&one.volume, "/to")?;
-            let path = one.path.clone();
-            volumes.push(ConvertedVolume { path, id });
-        }
-        Ok(volumes)
-    }
-
     /// Checks the caller's permissions first, so that no error reveals another team's data.
     async fn work(&self, call: &Call) -> Result<VolumeWork, Error> {
         self.check_fields()?;
@@ -178,21 +145,12 @@ impl Body {
             return Ok(VolumeWork::Test(owner));
         }
         if self.kind == "convert" {
-            call.require_named_volumes()?;
-            return Ok(VolumeWork::Convert {
-                from: owner,
-                to: self.new_volumes()?,
-                is_unsized: self.without_size,
-            });
+            let to = self.to.as_deref().unwrap_or_default();
+            return conversion(call, owner, to, self.without_size);
         }
-        let from = match (&self.backup_id, self.upload) {
-            _ if self.kind == "import" => RestoreSource::Import,
-            (None, false) => RestoreSource::NewestBackup,
-            (None, true) => RestoreSource::Upload,
-            (Some(id), false) => RestoreSource::Backup(resolve_backup(call, id).await?),
-            (Some(_), true) => {
-                return Err(Error::invalid_at("/backupId", "cannot be used with upload"));
-            }
+        let from = match &*self.kind {
+            "import" => RestoreSource::Import,
+            _ => source(call, self.backup_id.as_deref(), self.upload).await?,
         };
         let keys = |all: &Vec<String>| all.iter().map(|key| key.as_str().into()).collect();
         Ok(VolumeWork::Restore {
@@ -201,6 +159,44 @@ impl Body {
             agent,
             replace: self.replace.as_ref().map(keys),
         })
+    }
+}
+
+pub fn conversion(
+    call: &Call,
+    from: PathId,
+    new: &[NewVolume],
+    is_unsized: bool,
+) -> Result<VolumeWork, Error> {
+    call.require_named_volumes()?;
+    if !(1..=MOUNTS_MAX).contains(&new.len()) {
+        let problem = format!("must have 1 to {MOUNTS_MAX} volumes");
+        return Err(Error::invalid_at("/to", problem));
+    }
+    let mut to = Vec::new();
+    for one in new {
+        let id = named_volume(&one.volume, "/to")?;
+        let path = one.path.clone();
+        to.push(ConvertedVolume { path, id });
+    }
+    Ok(VolumeWork::Convert {
+        from,
+        to,
+        is_unsized,
+    })
+}
+
+/// Where the data of a restore comes from.
+pub async fn source(
+    call: &Call,
+    backup: Option<&str>,
+    is_uploaded: bool,
+) -> Result<RestoreSource, Error> {
+    match (backup, is_uploaded) {
+        (None, false) => Ok(RestoreSource::NewestBackup),
+        (None, true) => Ok(RestoreSource::Upload),
+        (Some(id), false) => Ok(RestoreSource::Backup(resolve_backup(call, id).await?)),
+        (Some(_), true) => Err(Error::invalid_at("/backupId", "cannot be used with upload")),
     }
 }
 
@@ -232,6 +228,35 @@ async fn resolve_backup(call: &Call, id: &str) -> Result<Arc<str>, Error> {
     }
 }
 
+/// The caller's order to start `work`, without the reports about agents.
+pub fn order(
+    call: &Call,
+    work: VolumeWork,
+    schedule: &Schedule<'_>,
+) -> Result<ProcedureOrder, Error> {
+    let problem = "must have 1 to 64 lower-case letters, digits and hyphens";
+    let id = ProcedureId::parse(schedule.id).ok_or_else(|| Error::invalid_at("/id", problem))?;
+    if let Some(app) = work.app() {
+        let kind = work.kind().name();
+        let app = app.shown();
+        (call.caller).specify(&format!("operation {id}: {kind} a volume of {app}"));
+    }
+    Ok(ProcedureOrder {
+        start: Start {
+            id,
+            author: call.caller.name().map(String::from),
+            timeout: (schedule.timeout_seconds).map_or(TIMEOUT_MAX, Duration::from_secs),
+        },
+        work,
+        wait: schedule.wait_seconds.map_or(WAIT, Duration::from_secs),
+        force: false,
+        dry_run: false,
+        keeps_set_id: call.caller.rights().is_admin(),
+        agents: Vec::new(),
+        missing: call.api.volumes.latest().missing().clone(),
+    })
+}
+
 pub async fn start(call: &Call) -> Answer {
     let body = call.body(|json| Ok(Body::deserialize(json).map_err(|why| why.to_string())));
     let body = body
@@ -243,104 +268,34 @@ pub async fn start(call: &Call) -> Answer {
         // A preview's line would look like that of a real change.
         call.caller.audit_only_refusals();
     }
+    let work = work?;
+    let schedule = Schedule {
+        id: match &body.id {
+            None if dry_run => "dry-run",
+            id => required(id.as_ref(), "/id")?,
+        },
+        timeout_seconds: body.timeout_seconds,
+        wait_seconds: body.wait_seconds,
+    };
     let order = ProcedureOrder {
-        work: work?,
-        start: body.start(call)?,
-        wait: body.wait_seconds.map_or(WAIT, Duration::from_secs),
+        // This route's dry run has a plan even if an operation has its id.
+        dry_run,
+        ..order(call, work, &schedule)?
+    };
+    let terms = Terms {
         force: call.query.flag("force", false)?,
         dry_run,
-        keeps_set_id: call.caller.rights().is_admin(),
-        agents: Vec::new(),
-        missing: call.api.volumes.latest().missing().clone(),
+        ..Terms::default()
     };
-    let id = order.start.id.clone();
-    if let Some(app) = order.work.app().filter(|_| !dry_run) {
-        let kind = order.work.kind().name();
-        (call.caller).specify(&format!(
-            "operation {id}: {kind} a volume of {}",
-            app.shown()
-        ));
-    }
-    // A repeated start needs no plan.
-    let reply = if !dry_run && read(call, &id).await?.is_some() {
-        ask(call, ProcedureRequest::Start(Arc::new(order))).await?
-    } else {
-        submit(call, order).await?
+    let change = VolumeChange::Start(Arc::new(order));
+    let Reply::Planned(plan) = call.submit_volumes(change, &terms).await?? else {
+        return Ok((StatusCode::CREATED, show(call, schedule.id).await?).into_response());
     };
-    if let Reply::Plan(plan) = reply {
-        let plan = with_changed_secrets(call, plan).await?;
-        return Ok(json(write::operation::plan(&plan)));
-    }
-    Ok((StatusCode::CREATED, show(call, id.as_str()).await?).into_response())
-}
-
-async fn with_changed_secrets(
-    call: &Call,
-    mut plan: Arc<VolumePlan>,
-) -> Result<Arc<VolumePlan>, Error> {
-    if plan.backup.is_none() {
-        return Ok(plan);
-    }
-    let master = call.api.instance.status().master.unwrap_or_default();
-    let listed = crate::secrets::list(&master, None).await.map_err(|why| {
-        let message = format!("The secrets cannot be listed: {why}. Try again.");
-        Error::new(StatusCode::SERVICE_UNAVAILABLE, message)
-    })?;
-    let set_at = listed
-        .secrets
-        .into_iter()
-        .map(|one| (one.name, one.changed))
-        .collect();
-    call.read(move |all, _| {
-        let warning = all.warning_about_secrets(&plan, &set_at);
-        Arc::make_mut(&mut plan).warnings.extend(warning);
-        plan
-    })
-    .await
-}
-
-/// Completes the order with what the masters report about agents, and passes it to the scheduler.
-async fn submit(call: &Call, mut order: ProcedureOrder) -> Result<Reply, Error> {
-    let work = order.work.clone();
-    let wanted = call.read(move |all, _| all.agents_to_plan(&work)).await?;
-    let status = call.api.instance.status();
-    let began = Instant::now();
-    loop {
-        let master = status.master.as_deref();
-        let reports = agents::read(master, &wanted, order.work.chooses_agent()).await?;
-        order.agents = reports.agents;
-        let request = Request::Procedures(ProcedureRequest::Start(Arc::new(order.clone())));
-        // The set of a named volume can change, so check it in the step that starts the procedure.
-        let guard = call.guard().await?;
-        let work = order.work.clone();
-        let prepare = move |services: &Services, now| {
-            if let Some(guard) = &guard {
-                for affected in services.affected_by_procedure(&work, now) {
-                    guard
-                        .check(&affected)
-                        .map_err(|why| Err(Rejected::Forbidden(why)))?;
-                }
-            }
-            Ok(request)
-        };
-        match call.api.instance.ask_prepared(prepare).await? {
-            Err(Rejected::Refused(RefusalReason::Unavailable, _))
-                if reports.may_reconnect && began.elapsed() < RECONNECT =>
-            {
-                tokio::time::sleep(PAUSE).await;
-            }
-            answer => return Ok(answer?),
-        }
-    }
-}
-
-async fn ask(call: &Call, request: ProcedureRequest) -> Result<Reply, Error> {
-    call.ask(Request::Procedures(request)).await
-}
-
-async fn read(call: &Call, id: &ProcedureId) -> Result<Option<VolumeProcedure>, Error> {
-    let id = id.clone();
-    call.read(move |all, now| all.procedure(now, &id)).await
+    let effects = call.previewed_effects(&plan).await?;
+    let Some(VolumeEffect::Start(plan)) = effects.first() else {
+        unreachable!("a dry run plans a start");
+    };
+    Ok(json(write::operation::plan(plan)))
 }
 
 fn is_visible(call: &Call, procedure: &VolumeProcedure) -> bool {
@@ -348,9 +303,10 @@ fn is_visible(call: &Call, procedure: &VolumeProcedure) -> bool {
     all.all(|app| sees(&call.caller, app))
 }
 
-async fn find(call: &Call, id: &str) -> Result<VolumeProcedure, Error> {
+/// The operation with this id, if the caller may see it.
+pub async fn find(call: &Call, id: &str) -> Result<VolumeProcedure, Error> {
     if let Some(id) = ProcedureId::parse(id)
-        && let Some(found) = read(call, &id).await?
+        && let Some(found) = call.read(move |all, now| all.procedure(now, &id)).await?
         && is_visible(call, &found)
     {
         return Ok(found);
@@ -359,42 +315,59 @@ async fn find(call: &Call, id: &str) -> Result<VolumeProcedure, Error> {
     Err(refused(RefusalReason::Missing, message))
 }
 
-pub async fn list(call: &Call) -> Answer {
+async fn visible(call: &Call) -> Result<Vec<VolumeProcedure>, Error> {
     let mut all = call.read(Services::procedures).await?;
     all.retain(|procedure| is_visible(call, procedure));
-    Ok(json(write::operation::list(&all)))
+    Ok(all)
+}
+
+/// The operations that the caller may see.
+pub async fn rows(call: &Call) -> Result<Vec<OperationRow>, Error> {
+    let row = |one: VolumeProcedure| OperationRow::of_hosts(one.view, Vec::new());
+    Ok(visible(call).await?.into_iter().map(row).collect())
+}
+
+pub async fn list(call: &Call) -> Answer {
+    Ok(json(write::operation::list(&visible(call).await?)))
 }
 
 pub async fn show(call: &Call, id: &str) -> Answer {
     Ok(json(write::operation::one(&find(call, id).await?)))
 }
 
-/// `verb` is `cancel`, `renew` or `uploaded`. Each needs the same permissions as the start.
-pub async fn control(call: &Call, id: &str, verb: &str) -> Answer {
-    call.refuse_dry_run()?;
+/// The change that controls an operation. It needs the same permissions as the start.
+pub async fn controlled(
+    call: &Call,
+    id: &str,
+    control: ProcedureControl,
+) -> Result<VolumeChange, Error> {
     let found = find(call, id).await?;
-    let of_backup = found.backup.iter().map(|backup| &backup.app);
-    for app in of_backup.chain(&found.apps) {
+    // The scheduler checks all permissions. This check writes the audit log's line.
+    for app in &found.apps {
         call.require(Action::ManageData, app)?;
     }
-    for app in &found.mounting {
-        call.require(Action::UpdateApps, app)?;
-    }
-    let procedure = &found.view.procedure;
+    let procedure = found.view.procedure;
     let apps = procedure.subjects.join(", ");
-    (call.caller).specify(&format!("operation {id} of {apps}: {verb}"));
-    let request = match verb {
-        "cancel" if call.query.flag("force", false)? => {
-            ProcedureRequest::Abandon(procedure.id.clone())
-        }
-        "cancel" => ProcedureRequest::Cancel(procedure.id.clone()),
-        "uploaded" => ProcedureRequest::Uploaded(procedure.id.clone()),
-        _ => {
-            // A line every few seconds would push other changes out of the audit log.
-            call.caller.audit_only_refusals();
-            ProcedureRequest::Renew(procedure.id.clone())
-        }
+    let audit = |verb| (call.caller).specify(&format!("operation {id} of {apps}: {verb}"));
+    match control {
+        ProcedureControl::Cancel | ProcedureControl::Abandon => audit("cancel"),
+        ProcedureControl::Uploaded => audit("uploaded"),
+        // A line every few seconds would push other changes out of the audit log.
+        ProcedureControl::Renew => call.caller.audit_only_refusals(),
+    }
+    Ok(VolumeChange::Control(procedure.id, control))
+}
+
+/// `verb` is `cancel`, `renew` or `uploaded`.
+pub async fn control(call: &Call, id: &str, verb: &str) -> Answer {
+    call.refuse_dry_run()?;
+    let control = match verb {
+        "cancel" if call.query.flag("force", false)? => ProcedureControl::Abandon,
+        "cancel" => ProcedureControl::Cancel,
+        "uploaded" => ProcedureControl::Uploaded,
+        _ => ProcedureControl::Renew,
     };
-    ask(call, request).await?;
+    let change = controlled(call, id, control).await?;
+    call.change_volumes(change).await?;
     show(call, id).await
 }

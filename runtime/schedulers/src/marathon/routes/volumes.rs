@@ -21,8 +21,8 @@ use tepui_core::time::Now;
 use tepui_formats::marathon::read::Problems;
 use tepui_process::access::Caller;
 use tepui_services::{
-    Change, GroupVolume, NamedVolumeView, Reclaim, Reply, Request, Retention, Services,
-    VolumeState, VolumeView,
+    Change, GroupVolume, NamedVolumeView, PathId, Reclaim, Reply, Request, Retention, Services,
+    VolumeChange, VolumeView,
 };
 
 /// The id in a path that stands for the named volume in the parameter `name`. No key looks like it.
@@ -30,6 +30,9 @@ const BY_NAME: &str = "named";
 
 /// For how many named volumes one response has `why`, which may examine every agent.
 const EXPLAINED_MAX: usize = 50;
+
+/// After this many rows, a [`Page`] takes no further owner. A master reads at most 8 MiB at once.
+const PAGE_ROWS: usize = 5_000;
 
 /// A named volume that is defined or unused.
 struct Current {
@@ -86,7 +89,50 @@ fn complete(rows: &mut Vec<Volume>, all: Vec<Current>) {
     });
 }
 
+/// A part of a list, with all rows of some apps and named volumes.
+pub struct Page {
+    after: String,
+    /// The last owner on the page. `None` if no further page follows.
+    pub last: Option<String>,
+}
+
+impl Page {
+    /// The page that follows the owner `after`. `owners` has the owner of each row.
+    pub fn of<'a>(owners: impl Iterator<Item = &'a str>, after: String) -> Page {
+        let mut owners = Vec::from_iter(owners.filter(|owner| **owner > *after));
+        owners.sort_unstable();
+        let last = owners.get(PAGE_ROWS - 1);
+        let last = last.filter(|last| Some(*last) != owners.last());
+        Page {
+            last: last.map(ToString::to_string),
+            after,
+        }
+    }
+
+    pub fn has(&self, owner: &str) -> bool {
+        *owner > *self.after && self.last.as_deref().is_none_or(|last| owner <= last)
+    }
+}
+
+/// Removes the volumes that are not on the page after the owner `after`.
+pub fn cut_to_page(listed: &mut Listed, after: String) {
+    let all = listed.volumes.iter().chain(&listed.named_volumes);
+    let page = Page::of(all.map(Volume::owner), after);
+    listed.volumes.retain(|one| page.has(one.owner()));
+    listed.named_volumes.retain(|one| page.has(one.owner()));
+    listed.deleting.retain(|one| page.has(&one.app_id));
+    (listed.named_deleting).retain(|one| one.volume.as_deref().is_some_and(|name| page.has(name)));
+    listed.next = page.last;
+}
+
 pub async fn list(call: &Call) -> Answer {
+    let listed = listed(call).await?;
+    let rows = listed.volumes.len() + listed.named_volumes.len();
+    aside(rows * 500, move || json(listed.to_json())).await
+}
+
+/// The volumes that the caller may see.
+pub async fn listed(call: &Call) -> Result<Listed, Error> {
     let caller = call.caller.clone();
     let all = call.read(move |all, now| {
         let named = read_named(all, now, &caller);
@@ -109,17 +155,16 @@ pub async fn list(call: &Call) -> Answer {
             complete(&mut named_volumes, named);
             let pending = deletions.iter().map(|one| write::volume::deletion(one));
             let (named_deleting, deleting) = pending.partition(|one| one.volume.is_some());
-            let listed = Listed {
+            Listed {
                 keep_seconds: config.keep_volumes.as_secs(),
                 reclaims_early: config.reclaim != Reclaim::Never,
                 keeps_replaced: true,
-                expires_own: false,
                 volumes,
                 deleting,
                 named_volumes,
                 named_deleting,
-            };
-            json(listed.to_json())
+                ..Listed::default()
+            }
         },
     )
     .await
@@ -128,16 +173,6 @@ pub async fn list(call: &Call) -> Answer {
 fn volume(view: &VolumeView, role: &Role, measured: &Measurements) -> Volume {
     let app = &view.definition.app;
     let agent = view.agent.as_deref();
-    let state = match view.state {
-        VolumeState::Attached if view.task_id.is_some() => "used",
-        VolumeState::Attached => "idle",
-        _ if view.retention == Retention::Disputed => "unknown",
-        _ if matches!(view.retention, Retention::Lost | Retention::Returned(_)) => "lost",
-        VolumeState::Kept => "kept",
-        VolumeState::Replaced => "replaced",
-        VolumeState::Spare if agent.is_none() => "creating",
-        VolumeState::Spare => "spare",
-    };
     let until = match (view.kept, view.retention) {
         (Some((_, until)), Retention::Timed) | (_, Retention::Unverified(Some(until))) => {
             Some(until.into())
@@ -160,7 +195,7 @@ fn volume(view: &VolumeView, role: &Role, measured: &Measurements) -> Volume {
         id: view.key.to_string(),
         app_id: write::volume::app_id(&app.id),
         number: view.number.filter(|_| app.naming.has_identity),
-        state: state.into(),
+        state: view.condition().name().into(),
         agent_id: view.agent_id.to_string(),
         host: agent.map(|agent| agent.hostname.clone()),
         agent_port: agent.map(|agent| agent.port),
@@ -229,16 +264,40 @@ async fn key_in_path(call: &Call, id: &str) -> Result<Arc<str>, Error> {
     Ok(id.into())
 }
 
+fn owner_of(key: &str) -> PathId {
+    PathId::of_volume(key).expect("the permission on its owner was checked")
+}
+
 pub async fn wipe(call: &Call, id: &str) -> Answer {
     call.refuse_dry_run()?;
     let key = key_in_path(call, id).await?;
-    call.ask(Request::Wipe(key)).await?;
+    let change = VolumeChange::Delete {
+        owner: owner_of(&key),
+        volumes: [key].into(),
+    };
+    call.change_volumes(change).await?;
     Ok(json(b"{}".to_vec()))
 }
 
 pub async fn set_aside(call: &Call, id: &str) -> Answer {
     call.refuse_dry_run()?;
-    let key = key_in_path(call, id).await?;
-    call.ask(Request::SetAside(key)).await?;
+    let volume = key_in_path(call, id).await?;
+    let owner = owner_of(&volume);
+    (call.change_volumes(VolumeChange::SetAside { owner, volume })).await?;
     Ok(json(b"{}".to_vec()))
+}
+
+#[test]
+fn pages_have_each_row_once_and_split_no_owner() {
+    let owners = Vec::from_iter((0..3 * PAGE_ROWS).map(|row| format!("/app-{}", row / 7)));
+    let mut sizes = Vec::new();
+    let mut after = Some(String::new());
+    while let Some(start) = after {
+        let page = Page::of(owners.iter().map(String::as_str), start);
+        sizes.push(owners.iter().filter(|owner| page.has(owner)).count());
+        after = page.last;
+    }
+    assert_eq!(sizes.iter().sum::<usize>(), owners.len());
+    assert_eq!(sizes.len(), 3);
+    assert!(sizes.iter().all(|size| *size < PAGE_ROWS + 7), "{sizes:?}");
 }

@@ -303,3 +303,56 @@ async fn a_volume_needs_the_permission_on_its_whole_group() {
     let owner_of_db = client(Verb::Run, "/shop/db");
     assert_eq!(owner_of_db.get(GET).await.get("volumes"), None);
 }
+
+/// The body of an order with one change.
+fn order(change: &Value, basis: Option<&str>) -> Value {
+    json!({ "changes": [change], "force": false, "start_empty": [], "basis": basis, "key": "k" })
+}
+
+#[tokio::test]
+async fn an_order_deletes_a_volume_once_and_only_as_planned() {
+    let api = placed();
+    let id = api.get("/v2/volumes").await["namedVolumes"][1]["id"].take();
+    let change =
+        json!({ "do": "delete-volumes", "app": "/shop/uploads", "named": true, "volumes": id });
+    let plan = "POST /tepui/v1/plan";
+    let why = api.expect(422, plan, order(&change, None)).await;
+    assert!(why["message"].to_string().contains("mounts the volume"));
+    api.expect(200, "DELETE /v2/apps/shop/web?force=true", "")
+        .await;
+    let planned = api.expect(200, plan, order(&change, None)).await;
+
+    let apply = async |basis| {
+        let line = "POST /tepui/v1/apply";
+        api.expect(200, line, order(&change, basis)).await
+    };
+    assert_eq!(
+        apply(Some("0000000000000000")).await["Unconfirmed"],
+        planned
+    );
+    let basis = planned["Volumes"]["basis"].as_str();
+    let done = apply(basis).await["Applied"].take();
+    assert_eq!(
+        done["done"],
+        "Wiped the volume /shop/uploads on 127.0.0.1:0."
+    );
+    assert_eq!(apply(basis).await["Applied"]["repeated"], true);
+}
+
+#[tokio::test]
+async fn orders_about_data_need_the_permission_to_manage_it() {
+    let (open, ci) = both(Verb::Deploy);
+    open.expect(200, PUT, read(SHOP)).await;
+    for change in [
+        json!({ "do": "take-back", "app": "/shop/db", "volumes": "v" }),
+        json!({ "do": "delete-volumes", "app": "/shop/db", "volumes": "v" }),
+        json!({ "do": "set-aside", "app": "/shop/db", "volume": "v" }),
+        json!({ "do": "delete-backups", "app": "/shop/db", "backups": ["b"] }),
+        json!({ "do": "restore-volume", "app": "/shop/data", "named": true }),
+        json!({ "do": "test-restore", "app": "/shop/db" }),
+    ] {
+        for line in ["POST /tepui/v1/plan", "POST /tepui/v1/apply"] {
+            ci.expect(403, line, order(&change, None)).await;
+        }
+    }
+}

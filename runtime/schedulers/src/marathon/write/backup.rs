@@ -2,29 +2,10 @@
 
 use super::volume::{app_id, name};
 use tepui_api::schedulers::storage;
-use tepui_services::{Availability, Backup, BackupOrigin, BackupStatus, BackupView, Repository};
+use tepui_services::{Availability, Backup, BackupStatus, BackupView};
 
 pub fn backup(backup: &Backup) -> storage::Backup {
-    let origin = match backup.origin {
-        BackupOrigin::Scheduled => "scheduled",
-        BackupOrigin::Manual => "manual",
-        BackupOrigin::Found => "found",
-    };
-    let host = backup.repository.is_none().then_some(&backup.agent);
-    storage::Backup {
-        id: backup.label.id.to_string(),
-        app_id: app_id(&backup.app),
-        volume: name(&backup.app),
-        volume_id: backup.label.volume.to_string(),
-        agent_id: host.map(|agent| agent.id.to_string()).unwrap_or_default(),
-        host: host.map(|agent| agent.hostname.clone()).unwrap_or_default(),
-        agent_port: host.map_or(0, |agent| agent.port),
-        repository: backup.repository.as_ref().map(Repository::name),
-        taken_at: backup.label.taken_at.into(),
-        bytes: backup.bytes,
-        origin: origin.into(),
-        ..storage::Backup::default()
-    }
+    backup.into()
 }
 
 pub fn view(view: &BackupView) -> storage::Backup {

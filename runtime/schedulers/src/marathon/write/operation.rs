@@ -3,6 +3,7 @@
 use super::{Object, Timestamp, backup, object};
 use crate::marathon::agent_jobs::filling_query;
 use tepui_api::schedulers::Report;
+use tepui_api::schedulers::operations::Upload;
 use tepui_core::procedure::Kind;
 use tepui_services::{PathId, PlanWarning, PlannedCopy, UPLOAD_LEASE, VolumePlan, VolumeProcedure};
 
@@ -45,20 +46,31 @@ fn fields(json: &mut Object<'_>, shown: &VolumeProcedure) {
         json.put("id", &**new);
         json.put("replaces", replaced.as_deref());
     });
-    match &shown.upload {
-        Some(spare) => json.object("upload", |json| {
-            json.put("host", &spare.agent.hostname);
-            json.put("agentPort", spare.agent.port);
-            let route = match procedure.kind {
-                Kind::Import => "import",
-                _ => "archive",
-            };
-            let query = filling_query(spare, shown.is_unsized);
-            json.put("path", format!("/volumes/{route}?{query}"));
+    match upload(shown) {
+        Some(upload) => json.object("upload", |json| {
+            json.put("host", &upload.host);
+            json.put("agentPort", upload.agent_port);
+            json.put("path", &upload.path);
             json.put("leaseSeconds", UPLOAD_LEASE.as_secs());
         }),
         None => json.null("upload"),
     }
+}
+
+/// Where the client must send its file now.
+pub fn upload(shown: &VolumeProcedure) -> Option<Upload> {
+    let spare = shown.upload.as_ref()?;
+    let route = match shown.view.procedure.kind {
+        Kind::Import => "import",
+        _ => "archive",
+    };
+    let query = filling_query(spare, shown.is_unsized);
+    Some(Upload {
+        agent_id: shown.target.to_string(),
+        host: spare.agent.hostname.clone(),
+        agent_port: spare.agent.port,
+        path: format!("/volumes/{route}?{query}"),
+    })
 }
 
 pub fn plan(plan: &VolumePlan) -> Vec<u8> {

@@ -67,7 +67,7 @@ pub fn stray(view: &StrayView) -> Volume {
         id: view.key.to_string(),
         app_id: app_id(&view.app),
         number: None,
-        state: if view.is_disputed { "unknown" } else { "kept" }.into(),
+        state: view.condition().name().into(),
         agent_id: view.agent.id.to_string(),
         host: Some(view.agent.hostname.clone()),
         agent_port: Some(view.agent.port),

@@ -188,6 +188,7 @@ fn cancel_a_restore(cluster: &SecureCluster, client: &mut Client) {
         .expect(201);
     client.names["operation"] = "restore".into();
     assert_eq!(client.get("list_operations?q=state:running")["total"], 1);
+    client.get("get_operation_data");
     let preview = client.get("preview_cancellation");
     client.succeeds("cancel_operation", &json!({ "expect": preview["expect"] }));
     assert_eq!(client.get("get_operation")["state"], "cancelled");

@@ -4,9 +4,8 @@ use super::Links;
 use crate::pages::Button;
 use std::cmp::Reverse;
 use tepui_api::Stop;
-use tepui_api::link::encoded;
 use tepui_api::rights::{Object, Verb};
-use tepui_api::schedulers::storage::{Backup, Backups};
+use tepui_api::schedulers::storage::{Backup, Backups, ListBackups};
 use tepui_api::schedulers::volumes::Volume;
 use tepui_api::schedulers::{AppDetail, Connection, named_volumes};
 use tepui_api::time::Moment;
@@ -40,12 +39,8 @@ pub(super) fn read(to: &mut Connection<'_>, app: &AppDetail) -> Result<Vec<Backu
     if owners.is_empty() {
         return Ok(Vec::new());
     }
-    let names = Vec::from_iter(
-        owners
-            .iter()
-            .map(|(name, _)| format!("name={}", encoded(name))),
-    );
-    let all = match to.get::<Backups>(format!("/v2/backups?{}", names.join("&"))) {
+    let names = owners.iter().map(|(name, _)| (*name).clone()).collect();
+    let all = match to.query(&ListBackups { names, after: None }) {
         Ok(all) => all,
         // The rest of the page is useful without them.
         Err(Stop::Refused(_)) => return Ok(Vec::new()),
@@ -57,19 +52,12 @@ pub(super) fn read(to: &mut Connection<'_>, app: &AppDetail) -> Result<Vec<Backu
 
 impl BackupList {
     fn of(all: &Backups, name: &str, is_named: bool) -> BackupList {
-        let (backups, statuses) = match is_named {
-            true => (&all.named_backups, &all.named_volumes),
-            false => (&all.backups, &all.volumes),
-        };
-        let own = backups
-            .iter()
-            .filter(|one| one.owner() == name && !one.is_deleted());
-        let mut newest = Vec::from_iter(own.cloned());
+        let all = all.clone().of_kind(is_named);
+        let mut newest = Vec::from_iter(all.of_owner(name).cloned());
         newest.sort_by_key(|one| Reverse(one.taken_at));
         let older = newest.len().saturating_sub(ROWS_MAX);
         newest.truncate(ROWS_MAX);
-        let own =
-            || (statuses.iter()).filter(|one| one.volume.as_ref().unwrap_or(&one.app_id) == name);
+        let own = || all.volumes.iter().filter(|one| one.owner() == name);
         let failure = own().find_map(|one| one.failure.as_ref());
         let failure = failure.map(|why| format!("The last attempt failed: {why}"));
         BackupList {

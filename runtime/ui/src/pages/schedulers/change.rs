@@ -67,11 +67,8 @@ pub fn change(context: &Context<'_>) -> Result<Response, Stop> {
     };
     let to = scheduler()?;
     let links = Links::new(context, to.scheduler());
-    // A second click on the form's button must lead to the same operation.
-    let mut change = change.clone();
-    change.name_operation(context.request.now);
     let confirmation = Confirmation {
-        change: &change,
+        change,
         preview: &preview,
         base: context.parameters.get("base"),
         mismatch,

@@ -11,7 +11,7 @@ use std::cmp::Reverse;
 use tepui_api::model::AgentState;
 use tepui_api::rights::{Object, Verb};
 use tepui_api::schedulers::named_volumes::{self, NamedVolume};
-use tepui_api::schedulers::storage::{Backup, Backups};
+use tepui_api::schedulers::storage::{Backup, ListBackups};
 use tepui_api::schedulers::{Api, Connection, usage};
 use tepui_api::text::command;
 use tepui_api::{Context, Refusal, Response, Stop};
@@ -148,13 +148,9 @@ pub(super) fn choose(context: &Context<'_>) -> Result<Response, Stop> {
     let is_move = context.parameters.get("do") == "move-volume";
     let mut backups = Vec::new();
     if !is_move {
-        let all = to.get::<Backups>("/v2/backups".to_string())?;
-        backups = if is_named {
-            all.named_backups
-        } else {
-            all.backups
-        };
-        backups.retain(|one| one.owner() == app && !one.is_deleted());
+        let names = vec![app.to_string()];
+        let all = to.query(&ListBackups { names, after: None })?;
+        backups.extend(all.of_kind(is_named).of_owner(app).cloned());
         backups.sort_by_key(|one| Reverse(one.taken_at));
         backups.truncate(CHOICES_MAX);
     }

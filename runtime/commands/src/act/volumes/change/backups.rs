@@ -1,28 +1,33 @@
 //! The subcommands that make and wipe backups.
 
+use super::super::attached;
 use super::super::backups::{Backup, Backups};
-use super::{Changer, attached};
+use super::{Changer, apply};
 use crate::act::Consent;
-use crate::act::service::{absolute, advised, after, consents, done, failed, until};
+use crate::act::steps::{absolute, advised, after, done, failed, until};
 use crate::failure::{Failure, code};
-use crate::session::encoded;
-use crate::text::{bytes, command, counted};
-use serde_json::{Value, json};
+use crate::text::{bytes, command};
 use std::ops::ControlFlow::{Break, Continue};
 use std::time::Duration;
-use tepui_api::act::Preview;
+use tepui_api::change::Change;
+use tepui_api::routes::change::ChangeOptions;
 
 impl Changer<'_, '_, '_> {
     /// Requests a backup of each instance, and waits for the results.
     pub fn back_up(&mut self, app: &str, timeout: Duration) -> Result<(), Failure> {
         let is_named = self.is_named;
-        let before = Backups::read(self.session, &mut self.service)?.of_kind(is_named);
-        let key = if is_named { "volume" } else { "appId" };
-        self.call("POST", "/v2/backups", &json!({ key: app }))?;
+        let framework = self.framework;
+        let before = Backups::of(self.session, framework, app)?;
+        let change = Change::BackUp {
+            app: app.to_owned(),
+            named: is_named,
+            mounted_by: None,
+        };
+        apply(self.session, framework, &change, ChangeOptions::default())?;
         let end = after(self.session, timeout);
         let after = until(self.session, end, |session| {
-            let all = Backups::read(session, &mut self.service)?.of_kind(is_named);
-            let mut own = all.volumes.iter().filter(|one| one.app_id == app);
+            let all = Backups::of(session, framework, app)?.of_kind(is_named);
+            let mut own = all.volumes.iter();
             Ok(
                 match own.find(|one| one.requested).map(|one| &one.activity) {
                     Some(Some(activity)) => Continue(format!("the backup {activity}")),
@@ -61,7 +66,7 @@ impl Changer<'_, '_, '_> {
         is_all: bool,
         consent: Consent,
     ) -> Result<(), Failure> {
-        let all = Backups::read(self.session, &mut self.service)?.of_kind(self.is_named);
+        let all = Backups::list(self.session, self.framework)?.of_kind(self.is_named);
         let app = absolute(name);
         let doomed = if is_all {
             all.newest(&app, None)?;
@@ -74,36 +79,14 @@ impl Changer<'_, '_, '_> {
         } else {
             vec![all.by_id(name)?]
         };
-        let app = &doomed[0].app_id;
-        let now = self.session.now();
-        let describe = |one: &&Backup| {
-            let id = one.short_id();
-            format!("{id} on {} ({}) is deleted.", one.place(), one.age(now))
+        let change = Change::DeleteBackups {
+            app: doomed[0].owner().to_owned(),
+            named: self.is_named,
+            backups: doomed.iter().map(|backup| backup.id.clone()).collect(),
         };
-        let mut effects = Vec::from_iter(doomed.iter().map(describe));
-        let left = counted(all.of_app(app).count() - doomed.len(), "backups");
-        effects.push(format!("This cannot be undone. {app} then has {left}."));
-        let count = counted(doomed.len(), "backups");
-        let preview = Preview {
-            title: format!("Wipe {count} of {app}?"),
-            effects,
-            typed: Some(app.clone()),
-            ..Preview::default()
-        };
-        if !consents(self.session, &preview, consent)? {
-            return Ok(());
+        match self.make(&change, consent)? {
+            Some(made) => done(self.session, consent, &made.done),
+            None => Ok(()),
         }
-        for backup in &doomed {
-            let path = format!("/v2/backups/{}", encoded(&backup.id));
-            self.call("DELETE", &path, &Value::Null)?;
-        }
-        let mut text = format!("Wiped {count} of {app}.");
-        if let Some(away) = doomed.iter().find(|one| one.state == "unreachable") {
-            let place = away.place();
-            text.push_str(&format!(
-                " {place} deletes its files when it responds again."
-            ));
-        }
-        done(self.session, consent, &text)
     }
 }

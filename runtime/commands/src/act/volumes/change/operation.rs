@@ -1,29 +1,26 @@
 //! The subcommands that start an operation in the scheduler, and watch it.
 
-use super::super::backups::Backups;
-use super::super::transfer::{ELECTION, RETRY_PAUSE, Upload, check_archive, check_import, spool};
+use super::super::transfer::{ELECTION, check_archive, check_import, runtime, send_file, spool};
 use super::super::{named, one};
 use super::{Changer, Steps};
 use crate::act::agents;
 use crate::act::operations::follow::{Follower, new_id};
-use crate::act::service::{absolute, advised, after, consents, done, failed, until};
-use crate::failure::{Failure, code};
+use crate::act::steps::{absolute, after, done, failed, until};
+use crate::failure::Failure;
+use crate::session::Session;
 use clap::Args;
-use serde::Deserialize;
-use serde::de::{DeserializeOwned, IgnoredAny};
-use serde_json::json;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::ControlFlow::Break;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
+use tepui_api::change::Change;
 use tepui_api::change::data::NewVolume;
-use tepui_api::change::{Change, Planned};
-use tepui_api::error::ErrorCode;
-use tepui_api::routes::change::{ChangeOptions, ChangeRequest};
 use tepui_api::schedulers::named_volumes::group_of;
+use tepui_api::schedulers::operations::OperationData;
+use tepui_api::schedulers::with_query;
 use tepui_api::time::span;
-use tepui_api::view::OperationRow;
+use tepui_api::view::{List, OperationRow};
 use tepui_core::procedure::{Kind, Outcome, Phase, ProcedureId};
 
 /// The timeout for renewing an upload's lease. A request to a dead leader must not use the lease
@@ -98,15 +95,6 @@ struct Order<'a> {
     steps: Steps,
 }
 
-/// The fields of `GET /v2/operations/ID` that only operations about volumes have.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Details {
-    agent_id: String,
-    backup_id: Option<String>,
-    upload: Option<Upload>,
-}
-
 impl<'a> Order<'a> {
     fn new(kind: Kind, arguments: &impl Hash, file: Option<&'a Path>, steps: Steps) -> Order<'a> {
         let mut hasher = DefaultHasher::new();
@@ -127,13 +115,18 @@ impl<'a> Order<'a> {
     }
 }
 
-/// Whether a request may succeed after an election. It may also have succeeded already.
-fn is_transient(failure: &Failure) -> bool {
-    let is_scheduler_away = matches!(
-        failure.cause,
-        Some(ErrorCode::SchedulerUnreachable | ErrorCode::NoScheduler)
-    );
-    is_scheduler_away || failure.code == code::NO_MASTER
+/// For the command that has started the operation, or has taken that command's place.
+fn follower(session: &mut Session<'_, '_>, id: &ProcedureId, framework: &str) -> Follower {
+    Follower::owning(session, id, Some(framework))
+}
+
+fn read_data(
+    session: &mut Session<'_, '_>,
+    id: &ProcedureId,
+    framework: &str,
+) -> Result<OperationData, Failure> {
+    let path = format!("operations/{id}/data");
+    session.view(&with_query(&path, &[("framework", framework)]))
 }
 
 impl Changer<'_, '_, '_> {
@@ -144,14 +137,8 @@ impl Changer<'_, '_, '_> {
         }
         let volume = one(self.all, name)?;
         let app = &volume.app_id;
-        if !volume.is_attached() {
-            return Err(failed(format!(
-                "{} is {}: only a volume that is attached to an instance can be moved",
-                volume.id, volume.state
-            )));
-        }
         let agent = agents::named_as_target(self.session, to)?;
-        if *agent.agent_id == volume.agent_id {
+        if volume.is_attached() && *agent.agent_id == volume.agent_id {
             let text = format!("The volume of {app} is already on {}.", agent.hostname);
             return done(self.session, steps.consent, &text);
         }
@@ -283,94 +270,38 @@ impl Changer<'_, '_, '_> {
 
     /// Previews a change, starts its operation, and watches it.
     fn operate(&mut self, change: &Change, order: &Order<'_>) -> Result<(), Failure> {
-        let consent = order.steps.consent;
-        let force = order.steps.force;
-        let planned: Planned = self.send_change(change, force, None)?;
-        for hint in &planned.hints {
-            self.tell(hint);
-        }
-        if !consents(self.session, &planned.preview, consent)? {
+        let Steps { force, consent, .. } = order.steps;
+        let framework = self.framework;
+        let mut owner = None;
+        // Ctrl-C must cancel the operation from the moment at which it may exist.
+        self.make_with(change, force, consent, &mut |session| {
+            owner = Some(follower(session, &order.id, framework));
+        })?;
+        let Some(mut follower) = owner else {
             return Ok(());
-        }
-        let mut follower = self.follower(&order.id);
-        // With --yes, the user has not seen the preview, so a change since then is no surprise.
-        let expect = if consent.yes {
-            ""
-        } else {
-            &planned.preview.expect
         };
-        self.start(change, force, expect)?;
         if let Some(file) = order.file {
             self.upload(&mut follower, &order.id, file)?;
         }
         self.finish(follower, &order.id, order.steps)
     }
 
-    /// Sends a change to the masters. Without `expect`, it is a dry run.
-    fn send_change<T: DeserializeOwned>(
-        &mut self,
-        change: &Change,
-        force: bool,
-        expect: Option<&str>,
-    ) -> Result<T, Failure> {
-        let request = ChangeRequest {
-            change: change.clone(),
-            options: ChangeOptions {
-                framework: self.service.framework_id.clone(),
-                force,
-                dry_run: expect.is_none(),
-                expect: expect.unwrap_or_default().to_owned(),
-                ..ChangeOptions::default()
-            },
-        };
-        let answer = self.session.post("change", &json!(request).to_string());
-        answer.map_err(|mut failure| {
-            // This is not a usage error: the cluster's state does not allow the change.
-            if failure.code == code::USAGE {
-                failure.code = code::FAILED;
-            }
-            failure
-        })
-    }
-
-    /// Starts the operation. The change has its id, so repeating the request is harmless.
-    fn start(&mut self, change: &Change, force: bool, expect: &str) -> Result<(), Failure> {
-        let end = after(self.session, ELECTION);
-        loop {
-            let Err(why) = self.send_change::<IgnoredAny>(change, force, Some(expect)) else {
-                return Ok(());
-            };
-            if !is_transient(&why) {
-                return Err(why);
-            }
-            if self.session.now() >= end || self.session.around.world.interrupts() > 0 {
-                let advice = "The operation may have started: see `tepui operations`";
-                return Err(advised(&why, advice));
-            }
-            self.session.around.world.sleep(RETRY_PAUSE);
-        }
-    }
-
-    fn follower(&mut self, id: &ProcedureId) -> Follower {
-        let framework_id = Some(&*self.service.framework_id);
-        Follower::owning(self.session, id, framework_id)
-    }
-
     /// Watches the operation that an earlier run of the same command has started. Returns false if
     /// the command has to start one.
     fn joins_running(&mut self, order: &Order<'_>) -> Result<bool, Failure> {
-        #[derive(Deserialize)]
-        struct Listed {
-            operations: Vec<OperationRow>,
-        }
         if order.steps.consent.dry_run {
             return Ok(false);
         }
-        let listed: Listed = self.service.get(self.session, "/v2/operations")?;
+        let filter = format!("state:running id:{}", &order.suffix[1..]);
+        let path = with_query(
+            "operations",
+            &[("framework", self.framework), ("q", &filter)],
+        );
+        let listed: List<OperationRow> = self.session.view(&path)?;
         let is_same = |row: &OperationRow| {
             row.is_running() && row.is_kind(order.kind) && row.id.ends_with(&order.suffix)
         };
-        let Some(mut row) = listed.operations.into_iter().find(is_same) else {
+        let Some(row) = listed.items.into_iter().find(is_same) else {
             return Ok(false);
         };
         let Some(id) = ProcedureId::parse(&row.id) else {
@@ -379,7 +310,6 @@ impl Changer<'_, '_, '_> {
         self.tell(&format!("The operation {id} is already running."));
         if order.file.is_some() {
             // The other command may still be uploading. If it was killed, its lease soon expires.
-            row.framework_id = Some(self.service.framework_id.clone());
             let mut watcher = Follower::watching(self.session, &row, None);
             watcher.skip_notes(&row);
             let row = watcher.wait(self.session, &|row| row.is_in(Phase::Starting))?;
@@ -388,16 +318,8 @@ impl Changer<'_, '_, '_> {
                 return Ok(false);
             }
         }
-        let follower = self.follower(&id);
+        let follower = follower(self.session, &id, self.framework);
         self.finish(follower, &id, order.steps).map(|()| true)
-    }
-
-    fn details(&mut self, id: &ProcedureId) -> Result<Details, Failure> {
-        let path = format!("/v2/operations/{id}");
-        let end = after(self.session, ELECTION);
-        until(self.session, end, |session| {
-            self.service.get(session, &path).map(Break)
-        })
     }
 
     /// Sends the file to the agent of the new volume, once that exists.
@@ -413,16 +335,21 @@ impl Changer<'_, '_, '_> {
                 .into_iter()
                 .any(|phase| row.is_in(phase))
         })?;
-        let target = self.details(id).and_then(|details| {
+        let framework = self.framework;
+        let end = after(self.session, ELECTION);
+        let data = until(self.session, end, |session| {
+            read_data(session, id, framework).map(Break)
+        });
+        let target = data.and_then(|data| {
             let ended = || failed("the operation no longer waits for the upload");
             let masters = (self.session.target.masters.parse()).map_err(Failure::usage)?;
-            Ok((masters, details.agent_id, details.upload.ok_or_else(ended)?))
+            Ok((masters, data.upload.ok_or_else(ended)?, runtime()?))
         });
-        let (masters, agent_id, upload) =
+        let (masters, upload, runtime) =
             target.map_err(|why| follower.abandon(self.session, &why))?;
         let usual = std::mem::replace(&mut self.session.timeout, RENEW_TIMEOUT);
-        let work = pin!(upload.send(&masters, &agent_id, file));
-        let uploaded = follower.upload(self.session, &mut self.service, work);
+        let work = pin!(send_file(&upload, &masters, file));
+        let uploaded = follower.upload(self.session, &runtime, work);
         self.session.timeout = usual;
         uploaded
     }
@@ -436,21 +363,14 @@ impl Changer<'_, '_, '_> {
     ) -> Result<(), Failure> {
         let mut text = follower.finish(self.session)?;
         // The operation has succeeded, even if this cannot be read.
-        if let Some(age) = self.age_of_backup(id) {
+        if let Some(backup) = read_data(self.session, id, self.framework)
+            .unwrap_or_default()
+            .backup
+        {
+            let age = span(self.session.now().since(backup.taken_at));
             text.push_str(&format!(" The backup is {age} old."));
         }
         done(self.session, steps.consent, &text)
-    }
-
-    fn age_of_backup(&mut self, id: &ProcedureId) -> Option<String> {
-        let path = format!("/v2/operations/{id}");
-        let details: Details = self.service.get(self.session, &path).ok()?;
-        let backup_id = details.backup_id?;
-        let all = Backups::read(self.session, &mut self.service)
-            .ok()?
-            .merged();
-        let taken_at = all.by_id(&backup_id).ok()?.taken_at;
-        Some(span(self.session.now().since(taken_at)))
     }
 }
 

@@ -147,10 +147,10 @@ async fn list_apps(call: &Call, question: ListApps) -> Result<ListedApps, Error>
         listed.balancers = Some(call.read(|services, _| services.balancers().len()).await?);
     }
     if extras.volumes {
-        listed.volumes = Some(parsed(volumes::list(call).await?, "").await?);
+        listed.volumes = Some(volumes::listed(call).await?);
     }
     if extras.operations {
-        listed.operations = operation_rows(call).await?;
+        listed.operations = operations::rows(call).await?;
     }
     Ok(listed)
 }
@@ -238,7 +238,7 @@ async fn show_app(call: &Call, question: ShowApp) -> Result<AppDetail, Error> {
     // An app can have replaced or lost volumes that its definition no longer mentions.
     if is_complete {
         let mounted = BTreeSet::from_iter(own.mounts().iter().map(|mount| &*mount.volume));
-        let mut all = Volumes::from(listed_volumes(call).await?);
+        let mut all = Volumes::from(volumes::listed(call).await?);
         view.named_volumes = all.take_named(&|name| mounted.contains(name));
         view.volumes = all.of_app(own.id.as_str());
     }
@@ -251,7 +251,7 @@ async fn show_app_page(call: &Call, question: ShowAppPage) -> Result<AppPage, Er
     Ok(AppPage {
         // The rest of the page is useful without the graphs.
         usage: usage::of_app(call, &view.app.id, question.range).await.ok(),
-        operations: operation_rows(call).await?,
+        operations: operations::rows(call).await?,
         view,
     })
 }
@@ -288,7 +288,7 @@ async fn show_group(call: &Call, question: ShowGroup) -> Result<GroupDetail, Err
         }
     };
     let mut view = snapshot::page(call, wanted, group).await?;
-    view.named_volumes = Volumes::from(listed_volumes(call).await?).named;
+    view.named_volumes = Volumes::from(volumes::listed(call).await?).named;
     (view.named_volumes).retain(|one| one.current && one.name.starts_with(&prefix));
     if view.members.is_empty() && view.named_volumes.is_empty() {
         return Err(Error::unknown("Group", id));
@@ -413,14 +413,6 @@ async fn parsed<T: serde::de::DeserializeOwned>(response: Response, key: &str) -
     let json: serde_json::Value =
         serde_json::from_slice(&body.unwrap_or_default()).unwrap_or_default();
     T::deserialize(json.get(key).unwrap_or(&json)).map_err(|why| Error::malformed(why.to_string()))
-}
-
-async fn listed_volumes(call: &Call) -> Result<tepui_api::schedulers::storage::Listed, Error> {
-    parsed(volumes::list(call).await?, "").await
-}
-
-async fn operation_rows(call: &Call) -> Result<Vec<tepui_api::view::OperationRow>, Error> {
-    parsed(operations::list(call).await?, "operations").await
 }
 
 async fn all_domains(call: &Call) -> Result<Vec<Published>, Error> {

@@ -20,6 +20,7 @@ const CANDIDATES_MAX: usize = 100;
 /// How many agents are read at a time.
 const READS_MAX: usize = 16;
 
+#[derive(Default)]
 pub struct Reports {
     pub agents: Vec<AgentReport>,
     /// Whether one of them has lost its connection, and is not unreachable yet.

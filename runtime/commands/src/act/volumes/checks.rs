@@ -1,46 +1,46 @@
-//! `tepui backups test` and `tepui backups verify`: whether backups can be restored.
+//! `tepui backups test` and `tepui backups verify`, which check that backups can be restored.
 
+use super::backups::Backups;
+use super::change::apply;
 use crate::act::Consent;
 use crate::act::operations::follow::{Follower, new_id};
-use crate::act::service::Service;
 use crate::act::steps::{absolute, after, done, failed, until};
-use crate::act::volumes::backups::Backups;
 use crate::failure::Failure;
-use crate::session::{Session, encoded};
+use crate::session::Session;
 use crate::text::counted;
-use serde_json::json;
 use std::ops::ControlFlow::{Break, Continue};
 use std::time::Duration;
-use tepui_api::schedulers::storage::Listed;
+use tepui_api::change::Change;
+use tepui_api::routes::change::ChangeOptions;
 use tepui_core::procedure::Kind;
+use tepui_services::CHANGED_VOLUMES_MAX;
 
+/// Runs the restore test of an app or a named volume.
 pub fn test(session: &mut Session<'_, '_>, name: &str) -> Result<(), Failure> {
-    let service = &mut Service::named(session, None)?;
-    let listed: Listed = service.get(session, "/v2/volumes")?;
-    let meaning = Backups::read(session, service)?.meaning(name, &listed)?;
-    let name = absolute(meaning.only()?);
+    let listed = super::read(session, "")?;
+    let framework = &listed.framework_id;
+    let meaning = Backups::list(session, framework)?.meaning(name, &listed)?;
     let id = new_id(Kind::TestRestore);
-    let key = if meaning.is_named() {
-        "volume"
-    } else {
-        "appId"
+    let change = Change::TestRestore {
+        app: absolute(meaning.only()?),
+        named: meaning.is_named(),
+        id: Some(id.to_string()),
     };
-    let body = json!({ "id": id.as_str(), "kind": Kind::TestRestore.name(), key: name });
-    let mut follower = Follower::owning(session, &id, Some(&service.framework_id));
-    service.call(session, "POST", "/v2/operations", &body)?;
+    let mut follower = Follower::owning(session, &id, Some(framework));
+    apply(session, framework, &change, ChangeOptions::default())?;
     let text = follower.finish(session)?;
     done(session, Consent::default(), &text)
 }
 
+/// Has all backups read, or those of an app, a named volume or a group.
 pub fn verify(
     session: &mut Session<'_, '_>,
     name: Option<&str>,
     timeout: Duration,
 ) -> Result<(), Failure> {
-    let service = &mut Service::named(session, None)?;
     let group = name.map(absolute).unwrap_or_default();
     let below = format!("{}/", group.trim_end_matches('/'));
-    let mut chosen = Backups::read(session, service)?.merged().backups;
+    let mut chosen = Backups::list(session, "")?.backups;
     chosen.retain(|one| {
         !one.is_deleted() && (one.owner() == group || one.owner().starts_with(&below))
     });
@@ -50,12 +50,13 @@ pub fn verify(
         ));
     }
     let began = session.now();
-    for backup in &chosen {
-        let path = format!("/v2/backups/{}/verify", encoded(&backup.id));
-        service.call(session, "POST", &path, &json!({}))?;
+    for part in chosen.chunks(CHANGED_VOLUMES_MAX) {
+        let backups = part.iter().map(|backup| backup.id.clone()).collect();
+        let change = Change::VerifyBackups { backups };
+        apply(session, "", &change, ChangeOptions::default())?;
     }
     let read = until(session, after(session, timeout), |session| {
-        let mut all = Backups::read(session, service)?.merged().backups;
+        let mut all = Backups::list(session, "")?.backups;
         all.retain(|one| !one.is_deleted() && chosen.iter().any(|own| own.id == one.id));
         Ok(match all.iter().filter(|one| one.verifying).count() {
             0 => Break(all),
