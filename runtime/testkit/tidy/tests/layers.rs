@@ -69,6 +69,37 @@ fn the_master_and_the_commands_do_not_depend_on_the_planner() {
     crate::none("dependencies on the planner", &problems);
 }
 
+/// Whether a line has a path of Marathon's or Chronos' API.
+fn has_foreign_path(line: &str) -> bool {
+    let chronos = ["/scheduler/", "\"scheduler/"];
+    // The first is a folder of the core, and the second Mesos' API for schedulers.
+    let line = line
+        .replace("src/scheduler/", "")
+        .replace("/api/v1/scheduler", "");
+    ["/v2/", "\"v2/"]
+        .iter()
+        .chain(&chronos)
+        .any(|path| line.contains(path))
+}
+
+#[test]
+fn the_master_and_the_commands_are_no_clients_of_marathon_or_chronos() {
+    assert!(has_foreign_path(r#"to.get("/v2/apps")"#));
+    assert!(has_foreign_path(r#"format!("/v1/scheduler/job/{name}")"#));
+    assert!(!has_foreign_path("POST /api/v1/scheduler"));
+    let packages = ["runtime/api", "runtime/commands", "runtime/ui"];
+    let mut problems = Vec::new();
+    for path in files(&packages, &["rs", "html", "js", "txt"]) {
+        for (number, line) in (1..).zip(read(&path).lines()) {
+            problems.extend(has_foreign_path(line).then(|| format!("{path}:{number}")));
+        }
+    }
+    crate::none(
+        "paths of Marathon or Chronos: use `schedulers::protocol`",
+        &problems,
+    );
+}
+
 #[test]
 fn no_unit_test_is_in_a_library_that_is_never_built_as_a_test() {
     let mut problems = Vec::new();
