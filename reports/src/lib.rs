@@ -13,8 +13,8 @@ mod markdown;
 pub mod overview;
 pub mod page;
 pub mod profile;
-pub mod release;
-mod setup;
+mod release;
+pub mod setup;
 mod topics;
 mod units;
 
