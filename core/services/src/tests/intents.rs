@@ -194,10 +194,11 @@ fn effects_count_running_tasks_and_leave_out_unchanged_apps() {
     let effects = plan(&bench, &file(&[&with_cmd(&db, "two"), &web]))
         .unwrap()
         .effects;
-    assert!(
-        matches!(&effects[..], [Effect::Update(app), Effect::Replace { outdated: 1, .. }] if *app == db.id),
-        "{effects:?}"
-    );
+    let [update, Effect::Replace { app, outdated, .. }] = &effects[..] else {
+        panic!("{effects:?}");
+    };
+    assert_eq!(*update, Effect::Update(db.id.clone()));
+    assert_eq!((app, *outdated), (&db.id, 1));
 
     let scaling = bench.change(scale("/web", 5)).id.clone();
     let mut suspension = Intent::of(scale("/web", 0), false);

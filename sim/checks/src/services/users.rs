@@ -103,7 +103,11 @@ impl Deployers {
         if let Some(Command::Control(id, Control::Promote { .. })) = command {
             self.decisions.deadlines.promoted.insert(id.clone());
         }
-        self.may_cancel = matches!(&request, Request::Apply { intent, .. } if intent.force == Force::Always)
+        let is_forced = match &request {
+            Request::Apply { intent, .. } => intent.force == Force::Always,
+            _ => false,
+        };
+        self.may_cancel = is_forced
             || matches!(change_of(&request), Some(Change::Rollback(_)))
             || matches!(command, Some(Command::Cancel(_)));
         if let Some(adaptive) = &mut self.decisions.adaptive {
