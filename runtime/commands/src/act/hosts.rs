@@ -7,7 +7,7 @@ pub use find::{Machine, members};
 
 use super::moves::{Confirmed, seconds};
 use super::operations::follow::new_id;
-use super::service::consents;
+use super::steps::consents;
 use super::{Consent, send};
 use crate::failure::{Failure, code};
 use crate::list::span;

@@ -13,7 +13,6 @@ pub mod roles;
 pub mod routing;
 pub mod schedulers;
 pub mod secrets;
-mod service;
 mod setup;
 mod steps;
 pub mod volumes;

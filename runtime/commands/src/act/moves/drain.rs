@@ -2,7 +2,7 @@
 
 use super::{Confirmed, seconds};
 use crate::act::operations::follow::new_id;
-use crate::act::service::{consents, done};
+use crate::act::steps::{consents, done};
 use crate::act::{Consent, approve, send};
 use crate::failure::Failure;
 use crate::session::Session;

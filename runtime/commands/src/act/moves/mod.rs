@@ -5,7 +5,7 @@ pub mod drain;
 pub mod rebalance;
 
 use super::operations::follow::Follower;
-use super::service::after;
+use super::steps::after;
 use super::{Done, send};
 use crate::failure::Failure;
 use crate::session::Session;

@@ -2,7 +2,7 @@
 
 use super::{Confirmed, seconds};
 use crate::act::operations::follow::new_id;
-use crate::act::service::{consents, done};
+use crate::act::steps::{consents, done};
 use crate::act::{Consent, send};
 use crate::contexts::To;
 use crate::failure::Failure;

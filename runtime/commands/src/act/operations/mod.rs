@@ -2,7 +2,7 @@
 
 pub mod follow;
 
-use super::service::{after, done};
+use super::steps::{after, done};
 use super::{Consent, approve};
 use crate::contexts::To;
 use crate::failure::{Failure, code};

@@ -1,6 +1,6 @@
 //! Tells the author of deployed apps what the load balancers do not serve.
 
-use crate::act::service::absolute;
+use crate::act::steps::absolute;
 use crate::session::Session;
 use crate::text::plain;
 use crate::things::schedulers::Scheduler;
