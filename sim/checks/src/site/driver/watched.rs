@@ -7,6 +7,7 @@
 
 use super::view::{file_of, operations_of, site_view};
 use crate::operator::model::{Order, SiteFile, SiteView, Verdict};
+use crate::plans::{self, Stored};
 use crate::site::invariants::backup_rules::{BackupRules, Lists};
 use crate::successor;
 use std::cell::OnceCell;
@@ -190,7 +191,12 @@ impl Watched {
             }
             Request::Apply { ref key, .. } => {
                 let key = key.clone();
-                let (answer, verdict) = (services.on_request(now, request, step), Ok(()));
+                let stored = Stored {
+                    config: &self.config,
+                    entries: &self.entries,
+                };
+                let verdict = plans::check(services, Some(stored), now, &request);
+                let answer = services.on_request(now, request, step);
                 if let (Some(key), Ok(Reply::Applied(plan))) = (key, &answer)
                     && plan.changed.as_ref().is_some_and(|one| !one.is_unchanged)
                 {
