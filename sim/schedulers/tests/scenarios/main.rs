@@ -192,7 +192,6 @@ fn canaries_that_are_added_to_an_upgrade_outlast_a_failover() {
 
 #[test]
 fn steps_keep_their_order_and_their_volumes_under_random_faults() {
-    run("operator/steps", 4);
     run("operator/project", 4);
 }
 

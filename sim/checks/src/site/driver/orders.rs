@@ -33,7 +33,11 @@ impl Site {
         if order == Order::Backup && !cx.is_stored() {
             return;
         }
-        if let Some(request) = request(&order) {
+        let request = match (&order, services(cx)) {
+            (Order::Route(route), Some(leader)) => routing::request(route, leader, &mut self.rng),
+            _ => request(&order),
+        };
+        if let Some(request) = request {
             return self.send_orders(cx, vec![order], request);
         }
         self.announce(cx, &order);
@@ -42,18 +46,11 @@ impl Site {
             Order::Cancel { id, reactivate } => self.cancel(cx, &order, id, *reactivate),
             Order::GiveUp(id) => self.cancel(cx, &order, id, false),
             Order::MoveVolume { .. } | Order::Restore { .. } => self.start_copy(cx, &order),
-            Order::Route(route) => {
-                let leader = services(cx);
-                if let Some(request) =
-                    leader.and_then(|one| routing::request(route, one, &mut self.rng))
-                {
-                    self.driver.send(cx, request);
-                }
-            }
             Order::Backup => {
                 self.driver.backup = cx.leader().map(|one| Arc::new(one.entries().clone()));
             }
             Order::Rescue => self.rescue(cx),
+            Order::Route(_) => {}
             _ => self.change_cluster(cx, &order),
         }
     }

@@ -12,7 +12,7 @@ use tepui_core::message::operator::Request as MasterRequest;
 use tepui_core::model::DrainConfig;
 use tepui_services::{
     App, AppChange, BackupRequest, Change, Command, Control, DeploymentId, Intent, Mode, Ratio,
-    Request, Selection,
+    Request, Selection, SetupChange,
 };
 use tepui_sim::replicated::Intervention;
 
@@ -26,6 +26,10 @@ pub(crate) fn change(changes: Vec<Change>, force: bool) -> Request {
 
 pub(crate) fn forced(change: Change) -> Request {
     Request::apply(Intent::of(change, true))
+}
+
+pub(crate) fn setup(change: SetupChange) -> Request {
+    Request::command(Command::Setup(Box::new(change)))
 }
 
 pub(crate) fn put(app: App) -> Change {
@@ -82,7 +86,7 @@ pub(super) fn request(order: &Order) -> Option<Request> {
         },
         Order::KillAndScale(task) => forced(Change::KillAndScale(one_task(task))),
         Order::MoveTask(task) => Request::Move(vec![(task_id(task), None)]),
-        Order::ResetDelay(workload) => Request::apply(Command::ResetDelay(path(*workload)).into()),
+        Order::ResetDelay(workload) => Request::command(Command::ResetDelay(path(*workload))),
         Order::TakeBack { volume, replace } => attach(volume, replace.as_ref()),
         Order::SetAside(volume) => Request::SetAside(volume.as_str().into()),
         Order::Wipe(volume) => Request::Wipe(volume.as_str().into()),
@@ -102,7 +106,7 @@ fn steer(id: DeploymentId, steering: Steering) -> Request {
         Steering::Cancel => Command::Cancel(id),
         Steering::Rollback => return forced(Change::Rollback(id)),
     };
-    Request::apply(command.into())
+    Request::command(command)
 }
 
 fn deployment(file: &SiteFile, force: bool, start_empty: bool) -> Request {

@@ -1,45 +1,45 @@
 //! Turns orders about the cluster network, load balancers and certificates into requests.
 
-use super::requests::agent_id;
+use super::requests::{agent_id, setup};
 use crate::network::draw_acme;
 use crate::operator::model::RoutingOrder;
 use tepui_core::model::{BalancerHost, HostRef};
 use tepui_core::rng::Rng;
-use tepui_network::{Settings, Tunnel};
-use tepui_services::{Request, RoutingRequest, Services};
+use tepui_network::Tunnel;
+use tepui_services::{NetworkChange, Request, RoutingRequest, Services, SetupChange};
 
 /// `None` if the order has nothing to act on.
 pub(crate) fn request(order: &RoutingOrder, leader: &Services, rng: &mut Rng) -> Option<Request> {
-    Some(Request::Routing(match order {
-        RoutingOrder::EnableNetwork { mtu } => RoutingRequest::SetNetwork(Some(Settings {
-            mtu: *mtu,
-            ..Settings::new(Tunnel::Vxlan)
-        })),
-        RoutingOrder::DisableNetwork => RoutingRequest::SetNetwork(None),
-        RoutingOrder::ForgetHost(name) => {
-            let mut hosts = leader.network().hosts().iter();
-            let (subnet, _) = hosts.find(|(_, host)| host.hostname == *name)?;
-            RoutingRequest::ForgetHost(*subnet)
-        }
-        RoutingOrder::AddBalancer { agent_id: id } => {
-            let balancer = BalancerHost {
+    Some(setup(match order {
+        RoutingOrder::EnableNetwork { mtu } => SetupChange::EnableNetwork(NetworkChange {
+            tunnel: Some(Tunnel::Vxlan),
+            mtu: Some(*mtu),
+            ..NetworkChange::default()
+        }),
+        RoutingOrder::DisableNetwork => SetupChange::DisableNetwork,
+        RoutingOrder::ForgetHost(name) => SetupChange::ForgetHost(name.clone()),
+        RoutingOrder::AddBalancer { agent_id: id } => SetupChange::AddBalancer {
+            host: HostRef::Agent(agent_id(id)),
+            settings: BalancerHost {
                 hostname: id.clone(),
                 ip: None,
                 http_port: 80,
                 https_port: 443,
                 trusted_proxies: Vec::new(),
-            };
-            RoutingRequest::SetBalancer(HostRef::Agent(agent_id(id)), Some(balancer))
+            },
+            only_new: rng.chance(1, 2),
+        },
+        RoutingOrder::RemoveBalancer { agent_id: id } => SetupChange::RemoveBalancer(id.clone()),
+        RoutingOrder::EnableAcme => {
+            // The ACME client stores the account, once the CA has answered.
+            let account = RoutingRequest::SetAcme(Some(draw_acme(rng)));
+            return Some(Request::Routing(account));
         }
-        RoutingOrder::RemoveBalancer { agent_id: id } => {
-            RoutingRequest::SetBalancer(HostRef::Agent(agent_id(id)), None)
-        }
-        RoutingOrder::EnableAcme => RoutingRequest::SetAcme(Some(draw_acme(rng))),
-        RoutingOrder::DisableAcme => RoutingRequest::SetAcme(None),
+        RoutingOrder::DisableAcme => SetupChange::DisableAcme,
         RoutingOrder::RetryOrder => {
             let apps = leader.published_apps();
             let route = apps.iter().flat_map(|id| leader.routes(id)).next()?;
-            RoutingRequest::RetryOrder(route.publication.name())
+            SetupChange::RetryOrder(route.publication.name())
         }
     }))
 }

@@ -5,7 +5,7 @@ use super::apps::give_volume;
 use crate::operator::model::Order;
 use crate::site::Context;
 use crate::site::driver::overview::{PLENTY, agent_reports};
-use crate::site::driver::requests::{change, put};
+use crate::site::driver::requests::{change, put, setup};
 use crate::site::driver::watched::{Call, Watched};
 use crate::site::driver::{Driver, Sent};
 use crate::site::hosts::Hosts;
@@ -19,9 +19,9 @@ use tepui_core::resources::Scalar;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Entries;
 use tepui_services::{
-    AgentReport, Answer, App, BackupPolicy, BackupRequest, Change, PathId, PlaceRequest,
-    ProcedureOrder, ProcedureRequest, RecoveryRequest, Request, RestoreSource, RestoreTest,
-    Services, VolumeWork,
+    AgentReport, Answer, App, BackupPolicy, BackupRequest, Change, PathId, ProcedureOrder,
+    ProcedureRequest, RecoveryRequest, Request, RestoreSource, RestoreTest, Services, SetupChange,
+    VolumeWork,
 };
 use tepui_sim::replicated::Intervention;
 
@@ -117,8 +117,7 @@ impl Vault {
             _ => {}
         }
         if leader.backup_place().is_none() {
-            let set = PlaceRequest::Set(Some(URL.into()));
-            driver.send(cx, Request::Backups(BackupRequest::Place(set)));
+            driver.send(cx, setup(SetupChange::SetBackupPlace(Some(URL.into()))));
             return;
         }
         if cx.is_stored() && leader.app(&id_of(APPS[0])).is_none() {
