@@ -23,7 +23,7 @@ pub fn add_to(schedulers: Schedulers) -> Schedulers {
         .with_replicated::<jobs::Burst>("job_burst")
         .with_replicated::<network::NetworkUsers>("network")
         .with_replicated::<operator::SimulatedOperator>("operator")
-        .with_replicated::<operator::PlaceOperator>("place")
+        .with_replicated::<Simulated<{ Preset::Place as usize }>>("place")
         .with_replicated::<operator::Teams>("teams")
         .with_replicated::<operator::GreedyQueue>("greedy_queue")
         .with_replicated::<services::Deployers>("services")

@@ -35,8 +35,7 @@
 //! everything, and no reservation or backup may remain.
 //!
 //! The orders about named volumes and all operations have their own logic, `site`, whose invariants
-//! are in `docs/operations.md`. So have backups outside the cluster: see `simulated/place`, and a
-//! greedy team beside another one: see `teams`.
+//! are in `docs/operations.md`. So has a greedy team beside another one: see `teams`.
 
 pub mod model;
 mod simulated;
@@ -44,7 +43,6 @@ mod teams;
 mod wait;
 
 pub(crate) use simulated::SimulatedOperator;
-pub(crate) use simulated::place::PlaceOperator;
 pub use simulated::script::{Script, definition, is_broken, overview, services_of};
 pub(crate) use simulated::site::{MountingJobs, SiteOperator};
 pub(crate) use teams::{GreedyQueue, Teams};

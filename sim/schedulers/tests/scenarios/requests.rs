@@ -7,7 +7,7 @@ const DRIVER: &str = concat!(
     include_str!("../../../checks/src/operator/simulated/agents.rs"),
     include_str!("../../../checks/src/operator/simulated/backups.rs"),
     include_str!("../../../checks/src/operator/simulated/copy.rs"),
-    include_str!("../../../checks/src/operator/simulated/place/mod.rs"),
+    include_str!("../../../checks/src/site/generator/vault.rs"),
     include_str!("../../../checks/src/operator/simulated/routing.rs"),
     include_str!("../../../checks/src/operator/simulated/site/orders.rs"),
     include_str!("../../../checks/src/operator/simulated/site/jobs.rs"),

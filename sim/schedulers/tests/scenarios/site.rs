@@ -22,7 +22,6 @@ fn each_preset_of_the_site_passes_a_scenario_of_its_logic() {
     let scenarios = [
         ("combined", "operator"),
         ("project", "site"),
-        ("place", "place"),
         ("teams", "teams"),
     ];
     for (name, logic) in scenarios {

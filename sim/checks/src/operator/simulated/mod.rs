@@ -12,7 +12,6 @@ mod ending;
 mod expiries;
 mod observe;
 mod orders;
-pub(super) mod place;
 mod rescuable;
 mod routing;
 pub(super) mod script;
