@@ -1,9 +1,7 @@
 //! Runs the simulated site.
 
-use super::reach;
+use super::{reach, reach_in};
 use std::fs;
-use tepui_sim::check;
-use tepui_sim_schedulers::schedulers;
 
 #[test]
 fn the_whole_site_keeps_its_invariants_with_any_features() {
@@ -20,11 +18,11 @@ fn the_whole_site_keeps_its_invariants_with_any_features() {
 #[test]
 fn each_preset_of_the_site_passes_a_scenario_of_its_logic() {
     let scenarios = [
-        ("combined", "operator"),
-        ("project", "site"),
-        ("teams", "teams"),
+        ("combined", "operator", "operator.backup-made"),
+        ("project", "site", "site.volume-work-undisturbed"),
+        ("teams", "teams", "teams.backed-up"),
     ];
-    for (name, logic) in scenarios {
+    for (name, logic, probe) in scenarios {
         let text = fs::read_to_string(format!("scenarios/operator/{name}.yaml")).unwrap();
         let (before, rest) = text.split_once(&format!("logic: {logic},")).unwrap();
         let rest = match rest.lines().next().unwrap().contains("settings") {
@@ -37,6 +35,6 @@ fn each_preset_of_the_site_passes_a_scenario_of_its_logic() {
             format!("{before}logic: whole_site, name: {logic},{rest}"),
         )
         .unwrap();
-        check(path, &schedulers(), 1..=1);
+        reach_in(&path, 1, &[probe]);
     }
 }

@@ -169,7 +169,8 @@ impl Check for Shares {
             return Some("the scheduler has no leader".into());
         };
         let apps = leader.apps(&path("/"));
-        let mut ids = apps.iter().map(|view| view.definition.app.id.as_str());
+        let listed = apps.iter().map(|view| view.definition.app.id.as_str());
+        let mut ids = listed.chain([WEB, DATABASE]);
         let id = ids.find(|id| id.starts_with("/greedy") || !is_complete(leader, id))?;
         Some(format!("{id} is not settled"))
     }

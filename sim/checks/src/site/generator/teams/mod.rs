@@ -42,7 +42,7 @@ pub(crate) struct Teams {
 fn deploy(team: &str, app: App) -> Request {
     let rights = Rights {
         may: vec![Verb::View, Verb::Deploy],
-        apps: vec![team.into()],
+        apps: vec![format!("{team}/%")],
         ..Rights::default()
     };
     Request::apply_as(Intent::of(put(app), true), rights)
