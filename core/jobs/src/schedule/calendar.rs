@@ -254,16 +254,6 @@ impl Calendar {
         old == new || is_shown(index) || is_shown(cursor.index)
     }
 
-    /// Whether `shown`, the schedule that a job's status shows, is `posted` or what is left of it
-    /// at `now`. Posting that schedule then keeps the job's scheduled times.
-    #[must_use]
-    pub fn is_remainder(shown: &Schedule, posted: &Schedule, now: Wall) -> bool {
-        let calendar = Calendar::new(posted, now);
-        let mut cursor = calendar.begin();
-        calendar.spend_before(&mut cursor, now);
-        calendar.is_continued_by(posted, &cursor, shown)
-    }
-
     fn move_to(&self, cursor: &mut Cursor, index: u64, next: Option<i64>) {
         cursor.index = index;
         cursor.next = next.map(Wall);

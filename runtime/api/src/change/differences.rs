@@ -2,14 +2,21 @@
 
 use super::{NAMED, published};
 use crate::query::start;
+use crate::schedulers::definitions::without_duplicates;
 use crate::schedulers::editor::is_empty;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::mem::discriminant;
+use tepui_services::App;
+use tepui_workload::Conventions;
 
 /// The settings whose keys the user chooses.
 const MAPS: [&str; 4] = ["env", "environment", "labels", "secrets"];
+
+/// The settings that a plan never quotes from the user's text. A label can contain other settings,
+/// even secret ones, and autoscaling overrides the number of instances.
+const NOT_AS_WRITTEN: [&str; 3] = ["labels", "instances", "scaling"];
 
 /// The maximum size of a setting's old and new value together, if a plan has them.
 const SHOWN_BYTES_MAX: usize = 200;
@@ -73,7 +80,8 @@ pub fn settings(old: &Value, new: &Value, written: &Value) -> Vec<Setting> {
             if one.path == "rollout.autoRevert" && (one.old.is_null() || one.new.is_null()) {
                 continue;
             }
-            if one.path == *key && discriminant(&written[key]) == discriminant(one.new) {
+            let is_alike = discriminant(&written[key]) == discriminant(one.new);
+            if one.path == *key && is_alike && !NOT_AS_WRITTEN.contains(&key.as_str()) {
                 one.new = &written[key];
             }
             differences.push(one);
@@ -82,6 +90,29 @@ pub fn settings(old: &Value, new: &Value, written: &Value) -> Vec<Setting> {
     settings.extend(differences.iter().take(NAMED).map(Difference::masked));
     if differences.len() > NAMED {
         settings.push(Setting::More(differences.len() - NAMED));
+    }
+    settings
+}
+
+/// Like [`settings`], for two versions of an app or a pod. `written` may be null.
+#[must_use]
+pub fn of_apps(old: &App, new: &App, written: &Value) -> Vec<Setting> {
+    settings(&spelled(old, written), &spelled(new, written), written)
+}
+
+/// All settings of an app or a pod, each in one spelling. That is the older one if `written` has
+/// only that.
+fn spelled(app: &App, written: &Value) -> Value {
+    let all = tepui_formats::write_app(app);
+    let mut settings = without_duplicates(all.clone());
+    // How the writer spells the same conventions depends on the app's other settings.
+    let is_of_mesos = app.conventions() == Conventions::Mesos;
+    settings["conventions"] = Value::from(is_of_mesos.then(|| Conventions::Mesos.name()));
+    for (older, newer) in [("uris", "fetch"), ("ports", "portDefinitions")] {
+        if !written[older].is_null() && written[newer].is_null() {
+            settings[older] = all[older].clone();
+            settings[newer] = Value::Null;
+        }
     }
     settings
 }

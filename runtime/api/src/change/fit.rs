@@ -1,80 +1,71 @@
 //! Adds a capacity check to a preview, and the command that rehearses the change.
 
-use super::{Change, Plan};
+use super::Change;
+use super::words::apps::{Effect, Part, Subject};
 use crate::act::{AppQuestion, Preview, RoomQuestion};
-use crate::schedulers::{Connection, Scheduler, absolute};
-use serde_json::Value;
+use crate::schedulers::{Scheduler, absolute};
+use serde_json::{Value, json};
 
-/// Adds to `plan` the question whether the cluster has enough capacity for a change of an app.
-///
-/// `current` is the current JSON of that app, or null. `replaced` lists the apps whose instances
-/// are replaced. Call this only after the scheduler's dry run has succeeded, because the dry run
-/// rejects oversized constraints.
-pub(super) fn of_app(
-    plan: &mut Plan,
-    to: &Connection<'_>,
-    change: &Change,
-    current: &Value,
-    replaced: Vec<String>,
-) {
+/// Adds the question whether the cluster has enough capacity for a change of an app or a group.
+/// The scheduler has planned it, so it has no oversized constraints.
+pub(super) fn of_app(preview: &mut Preview, scheduler: &Scheduler, change: &Change, part: &Part) {
     let id = absolute(change.name());
+    let framework_id = scheduler.framework_id.clone();
+    let effects = part.effects.iter();
+    let replaced =
+        effects.filter(|(_, effect)| matches!(effect, Effect::Replace { .. } | Effect::Run));
+    let replaced = Vec::from_iter(replaced.map(|(app, _)| app.clone()));
     let (arguments, question) = match change {
         Change::Scale { instances, .. } => {
             let arguments = vec!["--scale".into(), format!("{id}={instances}")];
             (arguments, AppQuestion::Scale(*instances))
         }
-        Change::Destroy { .. } => {
-            return plan.planned.preview.ask_for_room(RoomQuestion::App {
-                framework_id: to.framework().id.to_string(),
-                id,
-                change: AppQuestion::Destroy,
-            });
-        }
+        Change::Destroy { .. } => (Vec::new(), AppQuestion::Destroy),
         Change::Restart { .. } => (vec!["--restart".into(), id.clone()], AppQuestion::Restart),
         Change::PutApp { definition } | Change::PutPod { definition } => {
-            let question = if !replaced.is_empty() || current.is_null() {
-                AppQuestion::Define(definition.clone())
+            let definition = with_instances(definition, part);
+            let question = if part.is_new || !replaced.is_empty() {
+                AppQuestion::Define(definition)
             } else {
-                AppQuestion::Adjust(definition.clone())
+                AppQuestion::Adjust(definition)
             };
             (vec!["FILE".into()], question)
         }
         Change::PutGroup { definition } => {
-            rehearse(
-                &mut plan.planned.preview,
-                to.scheduler(),
-                vec!["FILE".into()],
-            );
-            return plan.planned.preview.ask_for_room(RoomQuestion::Group {
-                framework_id: to.framework().id.to_string(),
+            rehearse(preview, scheduler, vec!["FILE".into()]);
+            return preview.ask_for_room(RoomQuestion::Group {
+                framework_id,
                 definition: definition.clone(),
                 replaced,
             });
         }
         _ => return,
     };
-    rehearse(&mut plan.planned.preview, to.scheduler(), arguments);
-    plan.planned.preview.ask_for_room(RoomQuestion::App {
-        framework_id: to.framework().id.to_string(),
+    if !arguments.is_empty() {
+        rehearse(preview, scheduler, arguments);
+    }
+    preview.ask_for_room(RoomQuestion::App {
+        framework_id,
         id,
         change: question,
     });
 }
 
-pub(super) fn of_job(plan: &mut Plan, to: &Connection<'_>, job: &Value) {
-    rehearse(
-        &mut plan.planned.preview,
-        to.scheduler(),
-        vec!["FILE".into()],
-    );
-    // Check only jobs with short constraints: the scheduler has not validated this job yet, and a
-    // long pattern can be slow to compile.
-    if job["constraints"].to_string().len() <= 200 {
-        plan.planned.preview.ask_for_room(RoomQuestion::Run {
-            framework_id: to.framework().id.to_string(),
-            job: job.clone(),
-        });
+/// The definition, with the number of instances that its autoscaling begins with.
+fn with_instances(definition: &Value, part: &Part) -> Value {
+    let mut definition = definition.clone();
+    let count = part.instances[1];
+    if !part.is_autoscaled {
+        return definition;
     }
+    match part.subject {
+        Subject::Pod if definition["scaling"].is_object() => {
+            definition["scaling"]["instances"] = count.into();
+        }
+        Subject::Pod => definition["scaling"] = json!({ "instances": count }),
+        _ => definition["instances"] = count.into(),
+    }
+    definition
 }
 
 /// Sets the command that rehearses the change. `arguments` follow `tepui rehearse`.

@@ -140,3 +140,26 @@ impl Done {
         }
     }
 }
+
+#[test]
+fn a_list_has_only_definitions_for_one_scheduler() {
+    use serde_json::json;
+    let app = json!({ "do": "put-app", "definition": { "id": "a", "cmd": "x" } });
+    let job = json!({ "do": "put-job", "definition": { "name": "j", "command": "x" } });
+    let misspelled = json!({ "do": "put-app", "definition": { "id": "b", "cpu": 1 } });
+    let nested = json!({ "do": "all", "changes": [app] });
+    for (changes, wanted) in [
+        (json!([]), "has 0 changes"),
+        (json!(vec![&app; CHANGES_MAX + 1]), "has 1001 changes"),
+        (json!([app, job]), "must have only"),
+        (json!([app, nested]), "must have only"),
+        (json!([app, misspelled]), "b: cpu is unknown"),
+    ] {
+        let changes = serde_json::from_value(changes).unwrap();
+        let refusal = Change::All { changes }.checked_each().unwrap_err();
+        assert!(
+            refusal.form_problem().unwrap().contains(wanted),
+            "{refusal:?}"
+        );
+    }
+}

@@ -1,36 +1,26 @@
 //! The changes that operators can make to apps and jobs, and their previews. `tepui run`, `scale`,
 //! `restart`, `delete` and the web UI's forms all send a [`Change`] to `POST /tepui/v1/change`.
 
-mod apps;
-mod compare;
 pub mod data;
 pub mod differences;
 mod fit;
-mod groups;
 mod ignored;
 mod list;
-mod plan;
 mod published;
-mod rollout;
-mod separation;
 pub mod setup;
 #[cfg(test)]
 mod tests;
-mod volumes;
 pub mod words;
 
-pub use compare::job_basis;
 pub use list::CHANGES_MAX;
-pub(crate) use plan::Plan;
-pub use separation::DataEffect;
+pub use words::apps::DataEffect;
 
 use crate::act::Preview;
 use crate::answer::{Context, Refusal};
 use crate::query::start;
 use crate::rights::{Object, Verb};
-use crate::schedulers::apps::blame_id;
 use crate::schedulers::named_volumes;
-use crate::schedulers::{Api, Connection, Scheduler, Stop, absolute};
+use crate::schedulers::{Api, Scheduler, absolute};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tepui_documents::Kind;
@@ -635,20 +625,5 @@ impl Change {
             return Err(Refusal::Invalid(text));
         }
         Ok(long)
-    }
-
-    /// Asks the scheduler what the change would do. With `may_force`, the change may override a
-    /// deployment in progress, and the preview then warns about that.
-    pub(crate) fn plan(&self, to: &mut Connection<'_>, may_force: bool) -> Result<Plan, Stop> {
-        let long = self.checked()?;
-        let is_root = self.name() == "/";
-        match self {
-            Change::All { .. } => Err(Refusal::Invalid("Send one change.".into()).into()),
-            Change::Promote { .. } | Change::Pause { .. } | Change::Resume { .. } => {
-                rollout::plan(self, to)
-            }
-            _ if is_root => apps::plan(&long, to, may_force),
-            _ => apps::plan(&long, to, may_force).map_err(|stop| blame_id(self.name(), stop)),
-        }
     }
 }

@@ -1,5 +1,5 @@
 //! The handlers for changes of apps and jobs. A client first gets a preview, and then confirms it.
-//! [`crate::change`] decides what each change does.
+//! The scheduler decides what each change does.
 
 use super::{Body, Method};
 use crate::answer::{Context, Parameters, Refusal, Stop};
@@ -148,40 +148,6 @@ pub(crate) fn apply_on(
 ) -> Result<Changed, Stop> {
     let ChangeRequest { change, options } = request;
     change.allowed(context)?;
-    if change.each().iter().all(Change::is_converted) {
-        return forward(context, request, to);
-    }
-    let mut plan = change.plan(to, options.force)?;
-    let is_repeated = plan.is_repeated();
-    let preview = &mut plan.planned.preview;
-    preview.page = change.page(to.scheduler(), plan.planned.only_adds);
-    let mismatch = preview.mismatch(&options.expect, options.typed.as_deref());
-    if !options.dry_run && (mismatch.is_none() || is_repeated) {
-        if let Some(text) = preview.missing_order(&options.start_empty) {
-            let text = format!("{text} In the API, that is the field `start_empty`.");
-            return Err(Refusal::Rejected(text).into());
-        }
-        plan.allow_empty();
-        return Ok(Changed::Done(Box::new(plan.carry_out(to)?)));
-    }
-    if !options.earlier.is_empty() {
-        preview.ask_after(options.earlier.clone());
-    }
-    preview.add_room(context)?;
-    match mismatch {
-        Some(mismatch) if !options.dry_run => {
-            Err(Refusal::Unconfirmed(mismatch, Box::new(plan.planned.preview)).into())
-        }
-        _ => Ok(Changed::Planned(Box::new(plan.planned))),
-    }
-}
-
-fn forward(
-    context: &Context<'_>,
-    request: &ChangeRequest,
-    to: &mut Connection<'_>,
-) -> Result<Changed, Stop> {
-    let ChangeRequest { change, options } = request;
     let mut changes = change.checked_each()?;
     for change in &mut changes {
         change.resolve_agent(to.cluster())?;

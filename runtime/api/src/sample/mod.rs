@@ -2,6 +2,7 @@
 
 mod agents;
 mod apps;
+mod changes;
 mod hostile;
 mod jobs;
 mod named_volumes;

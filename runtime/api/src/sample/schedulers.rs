@@ -15,6 +15,7 @@ const WHY: &str = "No agent has 2 CPUs free: 24 of 24 have too few.";
 const PARTS: &[fn(&Call) -> Option<Reply>] = &[
     // One line for each noun.
     super::apps::reply,
+    super::changes::reply,
     super::jobs::reply,
     super::setup::reply,
     super::volumes::reply,

@@ -141,8 +141,10 @@ impl Reply {
             return Ok(());
         }
         let text = self.message();
+        let body: Value = self.parse().unwrap_or_default();
+        let next = start(body["next"].as_str().unwrap_or_default(), MESSAGE_MAX);
         Err(match self.status {
-            400 | 409 | 422 => match self.parse::<Value>().unwrap_or_default()["reason"].as_str() {
+            400 | 409 | 422 => match body["reason"].as_str() {
                 Some("deploying") => Refusal::DeploymentInProgress(text),
                 Some("conflict") => Refusal::Rejected(text),
                 Some("ambiguous") => Refusal::NotFound(text, String::new()),
@@ -153,7 +155,7 @@ impl Reply {
             404 if ErrorCode::of_message(404, &text) == ErrorCode::UnknownRoute => {
                 Refusal::UnknownRoute(text, String::new())
             }
-            404 => Refusal::NotFound(text, String::new()),
+            404 => Refusal::NotFound(text, next.to_string()),
             // A follower has not reached its leader.
             502 | 503 if ErrorCode::of_message(502, &text) == ErrorCode::SchedulerUnreachable => {
                 Refusal::SchedulerUnreachable(text)

@@ -78,7 +78,7 @@ fn the_definitions_of_a_file_are_all_checked_and_then_deployed_in_their_order() 
     let file = tempfile::NamedTempFile::new().expect("a file for the test");
     let good = "\u{feff}# Both\r\nid: new\r\nenv: {V: 1.10}\r\n---\r\nname: new\r\ncommand: x\r\n";
     for (text, code, sent, error) in [
-        (good, 0, &[r#"{"V":"1.10"}"#, "/scheduler/jobs"][..], ""),
+        (good, 0, &[r#"{"V":"1.10"}"#, "put-job"][..], ""),
         (
             "id: new\n---\nid: other\ncpus: 'x'",
             1,

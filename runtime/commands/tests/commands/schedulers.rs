@@ -88,17 +88,9 @@ fn a_deployment_that_another_one_replaced_has_failed() {
 fn a_file_is_an_app_a_group_or_a_job() {
     let file = tempfile::NamedTempFile::new().expect("a file for the test");
     for (json, code, sent) in [
-        (
-            r#"{"id":"new","cmd":"x"}"#,
-            0,
-            "PUT /v2/apps/new?partialUpdate=false&",
-        ),
-        (r#"{"id":"new","apps":[]}"#, 0, "PUT /v2/groups/new?"),
-        (
-            r#"{"name":"new","command":"x"}"#,
-            0,
-            "POST /scheduler/jobs [",
-        ),
+        (r#"{"id":"new","cmd":"x"}"#, 0, r#"[{"do":"put-app""#),
+        (r#"{"id":"new","apps":[]}"#, 0, r#"[{"do":"put-group""#),
+        (r#"{"name":"new","command":"x"}"#, 0, r#"[{"do":"put-job""#),
         // An existing app is not replaced without confirmation.
         (r#"{"id":"shop/web","cmd":"x"}"#, 5, ""),
         (r#"{"id":"new","cpus":"x"}"#, 1, ""),
@@ -154,8 +146,9 @@ fn a_rollback_skips_a_version_that_never_became_ready() {
         assert!(place.run(&["apps", app]).out.contains("never ready"));
         let ran = place.run(&["rollback", app, "--yes", "--no-wait"]);
         assert!(ran.errors.contains("Skipping version"), "{}", ran.errors);
-        let sent = format!(r#"{app}?force={force} {{"version":"2026-12-01T"#);
-        assert!(place.fake.acts.concat().contains(&sent));
+        let sent = place.fake.acts.concat();
+        assert!(sent.contains(r#""version":"2026-12-01T"#), "{sent}");
+        assert_eq!(sent.ends_with(" with force"), force);
 
         let mut place = Place::new(Size::Small);
         place.fake.scheduler = |call| with_broken_version(call, "null");
@@ -166,30 +159,6 @@ fn a_rollback_skips_a_version_that_never_became_ready() {
             ran.errors
         );
         assert!(place.fake.acts.is_empty());
-    }
-}
-
-#[test]
-fn an_app_whose_deployment_is_stuck_is_destroyed_or_suspended_without_force() {
-    fn shared(call: &Call) -> Reply {
-        edited(call, r#"["/shop/search"]"#, r#"["/shop/search","/other"]"#)
-    }
-    fn shared_and_down(call: &Call) -> Reply {
-        match call.path.starts_with("/v2/deployments") {
-            true => shared(call),
-            false => edited(call, r#""tasksHealthy":1"#, r#""tasksHealthy":0"#),
-        }
-    }
-    let alone: fn(&Call) -> Reply = sample::reply;
-    for words in ["destroy /shop/search", "scale /shop/search 0"] {
-        for (scheduler, code) in [(alone, 0), (shared, 1), (shared_and_down, 0)] {
-            let mut place = Place::new(Size::Small);
-            place.fake.scheduler = scheduler;
-            let words: Vec<_> = words.split(' ').chain(["--yes", "--no-wait"]).collect();
-            let ran = place.run(&words);
-            assert_eq!(ran.code, code, "{}", ran.errors);
-            assert_eq!(place.fake.acts.concat().contains("force=true"), code == 0);
-        }
     }
 }
 

@@ -149,6 +149,18 @@ impl Fake {
     }
 
     /// Adds a drain that is in its last phase at once.
+    /// Returns the scheduler's reply, and records the changes that it has applied.
+    fn call(&mut self, call: &schedulers::Call) -> schedulers::Reply {
+        let reply = (self.scheduler)(call);
+        if call.event(&reply).is_some() {
+            let order = sample::ordered(call).expect("only an order changes something");
+            let changes = serde_json::to_string(&order.changes).expect("keys are strings");
+            let force = if order.force { " with force" } else { "" };
+            self.acts.push(format!("{changes}{force}"));
+        }
+        reply
+    }
+
     fn start_drain(&mut self, new: NewOperation) -> ActDone {
         let HostOrder::Drain(order) = new.order else {
             panic!("the sample cluster runs only drains: {new:?}");
@@ -190,13 +202,7 @@ impl Fake {
                 Given::Replies(refused.collect())
             }
             Need::Calls(calls) => {
-                let changes = calls.calls.iter().filter(|call| call.done.is_some());
-                let sent =
-                    changes.map(|call| format!("{} {} {}", call.method, call.path, call.body));
-                self.acts
-                    .extend(sent.map(|line| line.trim_end().to_string()));
-                let replies = calls.calls.iter().map(|call| Ok((self.scheduler)(call)));
-                Given::Replies(replies.collect())
+                Given::Replies(calls.calls.iter().map(|call| Ok(self.call(call))).collect())
             }
             Need::Sandboxes(sought) => Given::Recalled(sample::recall(&mut self.cluster, &sought)),
             Need::Why(question) => Given::Why(Ok(why(&question))),

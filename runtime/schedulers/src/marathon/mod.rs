@@ -45,9 +45,8 @@ use crate::instance::Instance;
 use axum::Router;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use std::borrow::Cow;
 use std::time::Duration;
-use tepui_services::{Config, PathId, Services};
+use tepui_services::{Config, Services};
 
 /// The settings of the API, most of which `/v2/info` shows.
 #[derive(Clone, Debug, Default)]
@@ -95,17 +94,6 @@ pub fn is_route(path: &str) -> bool {
 #[must_use]
 pub fn refuse(status: StatusCode, message: &str) -> Response {
     error::Error::new(status, message.trim_end()).into_response()
-}
-
-/// The name that a permission's pattern must match for an app or a named volume. A volume needs the
-/// permission on all apps of its group, because any of them may mount it.
-fn guarded_name(id: &PathId) -> Cow<'_, str> {
-    if id.is_named_volume()
-        && let Some(group) = id.group()
-    {
-        return format!("{}/%", group.as_str().trim_end_matches('/')).into();
-    }
-    id.as_str().into()
 }
 
 #[cfg(test)]

@@ -147,6 +147,32 @@ fn every_route_refuses_unauthenticated_and_unauthorized_callers() {
 }
 
 #[test]
+fn the_audit_log_has_no_preview_and_names_only_the_apps_that_have_changed() {
+    let cluster = SecureCluster::start(&[]);
+    let permissions = json!({ "may": ["run"], "apps": ["/shop/%"], "users": ["www"] });
+    let shop = cluster.bearer(&cluster.principal("shop", &permissions));
+    let service = cluster.service();
+    let group = |cmd: &str| {
+        let app = |id, cmd| json!({ "id": id, "cmd": cmd, "user": "www", "instances": 0 });
+        json!({ "id": "/shop", "apps": [app("db", "true"), app("web", cmd)] })
+    };
+    let operator = cluster.operator();
+    operator
+        .post(service, "/v2/groups", &group("old"))
+        .expect(201);
+    let changes = json!([{ "do": "put-group", "definition": group("new") }]);
+    let order = json!({ "changes": changes, "force": true, "start_empty": [] });
+    // The second apply changes nothing.
+    for route in ["/tepui/v1/plan", "/tepui/v1/apply", "/tepui/v1/apply"] {
+        shop.post(service, route, &order).expect(200);
+    }
+    let audit = operator.get(service, "/security/audit?principal=shop");
+    let brief = |line: &Value| json!([line["action"], line["object"], line["status"]]);
+    let lines: Vec<Value> = audit.json().as_array().unwrap().iter().map(brief).collect();
+    assert_eq!(lines, [json!(["update_apps", "app /shop/web", 200])]);
+}
+
+#[test]
 fn a_deleted_principal_loses_its_streams_and_the_audit_log_has_what_it_did() {
     let cluster = SecureCluster::start(&[]);
     let permissions = json!({ "may": ["run"], "apps": ["/shop/%"], "users": ["www"] });

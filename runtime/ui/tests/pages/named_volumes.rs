@@ -79,8 +79,8 @@ fn a_renamed_volume_starts_empty_only_with_an_explicit_order() {
     body["start_empty"] = json!(["/shop/files"]);
     let (done, calls) = send(TestRequest::post("/tepui/v1/change", &body.to_string()));
     assert!(text(&done).contains(r#""effect":"left-behind""#));
-    assert!(calls[0].path.contains("partialUpdate=false"));
-    assert!(calls[0].path.ends_with("startEmpty=%2Fshop%2Ffiles"));
+    let order = sample::ordered(&calls[0]).unwrap();
+    assert_eq!(order.start_empty, ["/shop/files"]);
 
     let form = format!(
         "definition={}&step=review",

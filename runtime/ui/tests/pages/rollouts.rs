@@ -1,7 +1,7 @@
 //! Tests how the web UI shows rolling updates, volumes and autoscaling, using sample scheduler
 //! responses.
 
-use crate::schedulers::{encoded, exchange, hidden, send};
+use crate::schedulers::{encoded, exchange, hidden, ordered, send};
 use crate::{TestRequest, text};
 use serde_json::{Value, json};
 use tepui_api::sample::{self, Size};
@@ -27,7 +27,7 @@ fn a_sleeping_app_is_saved_with_its_settings_and_is_not_suspended() {
     assert_eq!(text(&review).matches("<li>Changes").count(), 1);
     assert!(text(&review).contains("Changes autoscale.maxInstances from 4 to 8."));
     let (_, changes) = send(TestRequest::post("/ui/change", &hidden(&review)));
-    let saved: Value = serde_json::from_str(&changes[0].body).unwrap();
+    let saved = ordered(&changes)["definition"].take();
     let autoscale = json!({ "minInstances": 0, "maxInstances": 8, "requestsPerSecond": 50 });
     assert_eq!(
         (&saved["instances"], &saved["autoscale"]),
@@ -51,19 +51,13 @@ fn a_preview_compares_a_rollout_in_either_spelling() {
     assert!(preview(&app).contains("Removes rollout"));
     app["labels"] = json!({ "TEPUI_ROLLOUT": rollout.to_string() });
     let same = preview(&app);
-    assert!(
-        !same.contains("Changes") && !same.contains("resized"),
-        "{same}"
-    );
-    (app["rollout"], app["mem"]) = (json!({ "canaries": 1 }), json!(1024));
+    assert!(!same.contains("Changes"), "{same}");
+    app["rollout"] = json!({ "canaries": 1 });
     let changed = preview(&app);
-    for wanted in [
-        "Removes rollout.deadlineSeconds",
-        "resized",
-        "tepui promote /shop/db",
-    ] {
-        assert!(changed.contains(wanted), "{changed}");
-    }
+    assert!(
+        changed.contains("Removes rollout.deadlineSeconds"),
+        "{changed}"
+    );
 }
 
 #[test]
@@ -152,23 +146,4 @@ fn a_current_failed_deployment_needs_attention() {
         assert_eq!(page.contains("The last deployment of /a"), is_named);
         assert!(!page.contains("App /a is running"));
     }
-}
-
-#[test]
-fn previews_promise_only_what_the_scheduler_does() {
-    let mut app = definition("db");
-    (app["instances"], app["mem"]) = (json!(1), json!(1024));
-    assert!(preview(&app).contains("It is down during the update"));
-
-    let cluster = sample::cluster(Size::Small);
-    let with_canaries = |call: &Call| {
-        let reply = sample::reply(call);
-        let text = String::from_utf8_lossy(&reply.body);
-        let text = text.replace(r#""deadlineSeconds""#, r#""canaries":1,"deadlineSeconds""#);
-        let body = text.into();
-        Reply { body, ..reply }
-    };
-    let restart = TestRequest::get("/ui/change?do=restart&app=/shop/db");
-    let restart = text(&exchange(restart, &cluster, with_canaries).0);
-    assert!(restart.contains("Fails if") && !restart.contains("canaries"));
 }

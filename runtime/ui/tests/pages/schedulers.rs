@@ -33,7 +33,7 @@ const PAGES: [&str; 17] = [
 
 const REVERT: &str = "/ui/change?do=revert&app=/shop/web&version=2026-12-09T09:30:00.000Z";
 
-/// Runs a request to completion. Returns the response, and the scheduler calls that would change
+/// Runs a request to completion. Returns the response, and the scheduler calls that have changed
 /// something.
 pub fn exchange(
     asked: TestRequest<'_>,
@@ -47,10 +47,13 @@ pub fn exchange(
         match asked.send(cluster, Some(&Given::Replies(replies.clone()))) {
             Answer::Done(response) => return (response, changes),
             Answer::Needs(Need::Calls(calls)) => {
-                replies.extend(calls.calls.iter().map(|call| Ok(reply(call))));
-                let is_change =
-                    |call: &Call| call.method != "GET" && !call.path.contains("dryRun=true");
-                changes.extend(calls.calls.into_iter().filter(is_change));
+                for call in calls.calls {
+                    let reply = reply(&call);
+                    if call.event(&reply).is_some() {
+                        changes.push(call);
+                    }
+                    replies.push(Ok(reply));
+                }
             }
             Answer::Needs(need) => panic!("{need:?}"),
         }
@@ -60,6 +63,15 @@ pub fn exchange(
 
 pub fn send(asked: TestRequest<'_>) -> (Response, Vec<Call>) {
     exchange(asked, &sample::cluster(Size::Well), sample::reply)
+}
+
+/// The only change that these calls have ordered, as JSON.
+pub fn ordered(calls: &[Call]) -> Value {
+    let [call] = calls else { panic!("{calls:?}") };
+    let [change] = &sample::ordered(call).unwrap().changes[..] else {
+        panic!("{call:?}")
+    };
+    json!(change)
 }
 
 pub fn encoded(text: &str) -> String {
@@ -241,9 +253,10 @@ fn the_editor_keeps_yaml_as_it_was_typed_until_a_field_changes() {
 fn a_short_version_selects_the_same_rollback() {
     let version = "2026-12-09T09:30:00.000Z";
     let short = tepui_api::schedulers::short_version(version);
-    let fields = hidden(&send(TestRequest::get(&REVERT.replace(version, &short))).0);
-    let (_, changes) = send(TestRequest::post("/ui/change", &fields));
-    assert_eq!(changes[0].body, json!({ "version": version }).to_string());
+    let form = send(TestRequest::get(&REVERT.replace(version, &short))).0;
+    assert!(text(&form).contains(&format!("to version {short}?")));
+    let (_, changes) = send(TestRequest::post("/ui/change", &hidden(&form)));
+    assert_eq!(ordered(&changes)["version"], short);
     let unknown = send(TestRequest::get(&REVERT.replace(version, "v000000"))).0;
     assert!(text(&unknown).contains("/shop/web has no version v000000"));
 }
@@ -253,11 +266,7 @@ fn a_preview_names_what_a_definition_leaves_out() {
     let app = json!({ "id": "/shop/web", "cmd": "x", "cpus": 1, "env": {} });
     let body = json!({ "do": "put-app", "definition": app, "dry_run": true }).to_string();
     let preview = text(&send(TestRequest::post("/tepui/v1/change", &body)).0);
-    for wanted in [
-        "Changes env.MODE.",
-        "Removes healthChecks",
-        "up to 2 will run at once",
-    ] {
+    for wanted in ["Changes env.MODE.", "Removes healthChecks"] {
         assert!(preview.contains(wanted), "{preview}");
     }
 }
@@ -291,14 +300,12 @@ fn only_a_confirmed_form_changes_something() {
     assert_eq!((page.status, changes), (409, vec![]));
     let (page, changes) = post(format!("{fields}typed=/shop/web"));
     assert_eq!(page.header("location"), Some("/ui/apps"));
-    let [call] = &changes[..] else {
-        panic!("{changes:?}")
-    };
     assert_eq!(
-        (call.method, &*call.path),
-        ("DELETE", "/v2/apps/shop/web?force=false")
+        ordered(&changes),
+        json!({ "do": "destroy", "app": "/shop/web" })
     );
-    assert_eq!(call.done.as_deref(), Some("Destroyed app /shop/web."));
+    let event = changes[0].event(&sample::reply(&changes[0]));
+    assert_eq!(event.as_deref(), Some("Destroyed app /shop/web."));
 }
 
 #[test]
@@ -350,10 +357,7 @@ fn the_editor_merges_the_fields_that_changed_into_the_json() {
     assert!(text(&review).contains("Changes cpus from 2 to 4."));
     assert_eq!(changes, []);
     let (_, changes) = send(TestRequest::post("/ui/change", &hidden(&review)));
-    assert_eq!(
-        serde_json::from_str::<Value>(&changes[0].body).unwrap(),
-        wanted
-    );
+    assert_eq!(ordered(&changes)["definition"], wanted);
     for (address, form, problem) in [
         ("app", "definition={&id=kept", "The JSON is invalid"),
         ("app", "definition={}&id=kept&cpus=many", "a number of CPUs"),

@@ -5,7 +5,7 @@ pub mod jobs;
 pub mod routing;
 pub mod volumes;
 
-use super::{Change, Planned};
+use super::Planned;
 use crate::schedulers::Connection;
 use crate::schedulers::protocol::{Order, Plan};
 
@@ -16,11 +16,5 @@ pub(crate) fn preview(order: &Order, plan: &Plan, to: &Connection<'_>) -> Planne
         Plan::Jobs(plan) => jobs::preview(order, plan, to),
         Plan::Routing(plan) => routing::preview(order, plan, to),
         Plan::Volumes(plan) => volumes::preview(order, plan, to),
-    }
-}
-
-impl Change {
-    pub(crate) fn is_converted(&self) -> bool {
-        apps::takes(self) || jobs::takes(self) || routing::takes(self) || volumes::takes(self)
     }
 }

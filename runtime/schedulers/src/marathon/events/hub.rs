@@ -3,7 +3,6 @@
 use super::callback;
 use super::mailbox::Mailbox;
 use crate::instance::Hangup;
-use crate::marathon::guarded_name;
 use crate::marathon::write::{self, Object, Timestamp};
 use axum::body::Bytes;
 use parking_lot::Mutex;
@@ -40,7 +39,7 @@ impl Filter {
     fn passes(&self, kind: &str, apps: &[&PathId]) -> bool {
         let sees_them = |rights: &Arc<Rights>| {
             let sees = |id: &&PathId| {
-                rights.allows(Action::ViewApps, &access::Object::app(&guarded_name(id)))
+                rights.allows(Action::ViewApps, &access::Object::app(&id.guarded_name()))
             };
             if apps.is_empty() {
                 // This event has no contents, and may concern the client's apps too.

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use tepui_api::schedulers::Report;
 use tepui_core::access::Action;
 use tepui_formats::marathon::read::{self, Problems};
-use tepui_services::{Change, Mode, Request, Version};
+use tepui_services::{Change, Mode, Version};
 use tepui_workload::Conventions;
 
 /// Responds with the apps in a group and its subgroups, as a JSON list under `key`.
@@ -114,17 +114,13 @@ pub async fn update(call: &Call, id: &str, mode: Mode) -> Answer {
         problems.or((read::app_update(&json, Some(id), is_partial), only_scales))
     });
     let (app, only_scales) = app.await?;
-    let apps = vec![app];
-    let changed = call.change(PendingChange::Updates { apps, mode }).await?;
-    // The definition may already have this count while the autoscaler has chosen another, so
-    // rescale explicitly.
-    let scaled = changed.apps.iter().find(|one| one.app.autoscale.is_some());
-    if only_scales
-        && call.is_dry_run() == Ok(false)
-        && let Some(one) = scaled
-    {
-        call.ask(Request::Rescale(one.app.id.clone())).await?;
-    }
+    let change = if only_scales {
+        PendingChange::Instances { app, mode }
+    } else {
+        let apps = vec![app];
+        PendingChange::Updates { apps, mode }
+    };
+    let changed = call.change(change).await?;
     call.deployed(&changed, changed.created.then_some(location), None)
 }
 

@@ -1,8 +1,6 @@
 //! One request to the Marathon API, with the helper methods that the route handlers share.
 
 use super::Api;
-use super::pending::{PendingChange, PendingRequest};
-use super::rights::sees;
 use crate::cli::SERVICE;
 use crate::hints::Hints;
 use crate::marathon::error::Error;
@@ -19,7 +17,6 @@ use std::sync::Arc;
 use tepui_api::schedulers::{ChangeReport, Report};
 use tepui_core::model::HostServices;
 use tepui_core::time::Now;
-use tepui_core::wire;
 use tepui_formats::marathon;
 use tepui_process::access::Caller;
 use tepui_services::{Change, Changed, PathId, Reply, Request, RoutingRequest, Services};
@@ -134,163 +131,9 @@ impl Call {
         }
     }
 
-    /// Makes a change with the request's parameters `force` and `dryRun`.
-    pub async fn change(&self, change: impl Into<PendingChange>) -> Result<Changed, Error> {
-        let change = change.into();
-        // As in Marathon, `force` defaults to true when an app is deleted, and to false for all
-        // other changes.
-        let deletes_app = matches!(change, PendingChange::Complete(Change::DeleteApp(_)));
-        let force = self.query.flag("force", deletes_app)?;
-        let dry_run = self.is_dry_run()?;
-        self.check(&change).await?;
-        if self
-            .api
-            .instance
-            .status()
-            .has_nodes_before(wire::OF_0_4 + 1)
-        {
-            self.refuse_new_settings(change.clone(), force).await?;
-        }
-        let request = PendingRequest {
-            change,
-            force,
-            dry_run,
-            start_empty: self.start_empty()?,
-            guard: self.guard().await?,
-        };
-        let changed = self.submit(request).await;
-        if dry_run {
-            // A preview's line would look like that of a real change.
-            self.caller.audit_only_refusals();
-        }
-        let changed = changed?;
-        for hint in &changed.hints {
-            self.hints.add(hint.text_for(|app| sees(&self.caller, app)));
-        }
-        if !dry_run {
-            self.hints.log();
-        }
-        // Send `api_post_event` for group changes and rollbacks too. If they change only labels, no
-        // task restarts and no status event is sent, so marathon-lb would otherwise miss the
-        // change.
-        let others = if changed.apps.is_empty() {
-            changed.deployment.apps.iter()
-        } else {
-            [].iter()
-        };
-        let definitions = changed.apps.iter().chain(others.flat_map(|app| &app.after));
-        if !dry_run {
-            self.announce_pods(&changed);
-        }
-        for definition in definitions.filter(|one| !dry_run && one.app.pod.is_none()) {
-            self.api.events.hub().publish_about(
-                &[&definition.app.id],
-                "api_post_event",
-                write::now(),
-                &|json, _| {
-                    json.put("clientIp", self.client());
-                    json.put("uri", self.head.uri.path());
-                    json.object("appDefinition", |json| {
-                        write::app::definition(json, definition);
-                    });
-                },
-            );
-        }
-        Ok(changed)
-    }
-
-    /// Refuses a change that gives an app a setting which release 0.4.0 would ignore, and drop.
-    async fn refuse_new_settings(&self, change: PendingChange, force: bool) -> Result<(), Error> {
-        let preview = PendingRequest {
-            change,
-            force,
-            dry_run: true,
-            start_empty: self.start_empty()?,
-            guard: None,
-        };
-        let changed = self.submit(preview).await?;
-        for app in &changed.deployment.apps {
-            let [before, after] = [&app.before, &app.after].map(|version| {
-                version
-                    .as_ref()
-                    .is_some_and(|one| !one.app.naming.segments.is_empty())
-            });
-            if after && !before {
-                let text = format!(
-                    "{} cannot have segments, which separate the networks of a Compose file, while \
-                     a node of release 0.4.0 would ignore them. Upgrade all masters, agents and \
-                     instances of `tepui service` first",
-                    app.id
-                );
-                return Err(Error::invalid_at("/", text));
-            }
-            let [before, after] = [&app.before, &app.after]
-                .map(|version| version.iter().any(|one| one.app.lifecycle.is_optional));
-            if after && !before {
-                let text = format!(
-                    "{} cannot be optional, as with `required: false` in a Compose file, while a \
-                     node of release 0.4.0 would ignore that. Upgrade all nodes first",
-                    app.id
-                );
-                return Err(Error::invalid_at("/", text));
-            }
-            let [before, after] = [&app.before, &app.after].map(|version| {
-                let app = &version.as_ref()?.app;
-                Some((app.conventions, app.has_covered_mount()))
-            });
-            let is_risky = match before {
-                Some(before) => after.is_some_and(|after| after != before),
-                None => after.is_some_and(|(_, has_covered_mount)| has_covered_mount),
-            };
-            if is_risky {
-                let text = format!(
-                    "{} cannot change its conventions, or list a volume before one around it, \
-                     while a node of release 0.4.0 may mount them differently. Upgrade all nodes \
-                     first",
-                    app.id
-                );
-                return Err(Error::invalid_at("/", text));
-            }
-        }
-        Ok(())
-    }
-
-    async fn submit(&self, request: PendingRequest) -> Result<Changed, Error> {
-        let hints = self.hints.clone();
-        let prepare =
-            move |services: &Services, now| request.prepare(services, now, &hints).map_err(Err);
-        let Reply::Changed(changed) = self.api.instance.ask_prepared(prepare).await?? else {
-            unreachable!("the answer to a change is Reply::Changed");
-        };
-        Ok(*changed)
-    }
-
-    fn announce_pods(&self, changed: &Changed) {
-        for pod in changed.deployment.apps.iter().filter(|one| one.is_pod()) {
-            let kind = match (&pod.before, &pod.after) {
-                (None, _) => "pod_created_event",
-                (_, None) => "pod_deleted_event",
-                _ => "pod_updated_event",
-            };
-            let hub = self.api.events.hub();
-            hub.publish_about(&[&pod.id], kind, write::now(), &|json, _| {
-                json.put("clientIp", self.client());
-                json.put("uri", self.head.uri.path());
-            });
-        }
-    }
-
     /// Applies `change` to the scheduler's apps, and responds with the resulting deployment.
     pub async fn deploy(&self, change: Change) -> Answer {
-        let removes = matches!(change, Change::DeleteApp(_) | Change::DeleteGroup(_));
-        let wipes = removes && self.query.flag("wipe", false)? && !self.is_dry_run()?;
-        let changed = self.change(change).await?;
-        // Wipe only if the deployment has steps. Otherwise nothing was removed, and its version
-        // would identify the volumes of an earlier change.
-        if wipes && !changed.deployment.steps.is_empty() {
-            (self.ask(Request::WipeRemoved(changed.deployment.version))).await?;
-        }
-        self.deployed(&changed, None, None)
+        self.deployed(&self.change(change).await?, None, None)
     }
 
     /// Builds the response to a change. `created` is the path of the resource that the change

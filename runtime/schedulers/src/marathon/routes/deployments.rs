@@ -8,8 +8,7 @@ use crate::marathon::write::{self, Object};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use tepui_api::schedulers::{Report, Step, StepApp};
-use tepui_core::access::Action;
-use tepui_services::{Change, Control, DeploymentId, DeploymentView, Request, Services};
+use tepui_services::{Change, Command, Control, DeploymentId, DeploymentView, Services};
 
 /// All deployments that have not ended, or the one with this id.
 pub async fn list(call: &Call, id: Option<&str>) -> Answer {
@@ -44,23 +43,19 @@ pub async fn cancel(call: &Call, id: &str) -> Answer {
     if !call.query.flag("force", false)? {
         return call.deploy(Change::Rollback(id)).await;
     }
-    call.refuse_dry_run()?;
-    call.check_deployment(&id).await?;
-    call.ask(Request::Cancel(id)).await?;
+    call.command(Command::Cancel(id)).await?;
     Ok(StatusCode::ACCEPTED.into_response())
 }
 
 pub async fn control(call: &Call, id: &str, verb: &str) -> Answer {
-    call.refuse_dry_run()?;
     let id = DeploymentId::new(id);
     let force = call.query.flag("force", false)?;
-    call.check_deployment(&id).await?;
     let control = match verb {
         "pause" => Control::Pause,
         "resume" => Control::Resume,
         _ => Control::Promote { force },
     };
-    call.ask(Request::Control(id, control)).await?;
+    call.command(Command::Control(id, control)).await?;
     Ok(json(b"{}".to_vec()))
 }
 
@@ -80,9 +75,7 @@ pub async fn queue(call: &Call) -> Answer {
 }
 
 pub async fn reset_delay(call: &Call, id: &str) -> Answer {
-    call.refuse_dry_run()?;
     let id = existing("App", id)?;
-    call.require(Action::KillTasks, &id)?;
-    call.ask(Request::ResetDelay(id)).await?;
+    call.command(Command::ResetDelay(id)).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

@@ -6,6 +6,7 @@ use crate::marathon::request::GroupEmbed;
 use crate::marathon::write::status::Context;
 use crate::marathon::write::{self, Object, Timestamp};
 use axum::response::IntoResponse;
+use std::collections::BTreeSet;
 use tepui_core::access::Action;
 use tepui_formats::marathon::read;
 use tepui_services::{Change, Definition, GroupUpdate, Mode, PathId, Version};
@@ -44,10 +45,9 @@ pub async fn change(call: &Call, id: &str, mode: Mode) -> Answer {
     let path = valid(id)?;
     let hints = call.hints.clone();
     let is_complete = mode != Mode::Update && !call.query.flag("partialUpdate", true)?;
-    let volumes = call.read(|services, _| services.named_volumes()).await?;
+    let existing = named_volumes(call).await?;
     let change = call
         .body(move |body| {
-            let existing = volumes.into_iter().map(|view| view.id).collect();
             let context = read::GroupContext {
                 is_complete,
                 existing: Some(&existing),
@@ -55,9 +55,7 @@ pub async fn change(call: &Call, id: &str, mode: Mode) -> Answer {
             hints.collect(|hints| read::group_change(body, &path, mode, context, hints))
         })
         .await?;
-    if matches!(&change, Change::Group { group, .. } if defines_volumes(group)) {
-        call.require_named_volumes()?;
-    }
+    check_volumes(call, &change)?;
     let created = match &change {
         Change::Group { group, .. } if mode == Mode::Create => {
             Some(format!("/v2/groups{}", group.id))
@@ -65,6 +63,20 @@ pub async fn change(call: &Call, id: &str, mode: Mode) -> Answer {
         _ => None,
     };
     call.deployed(&call.change(change).await?, created, None)
+}
+
+/// The ids of all named volumes, for [`read::GroupContext`].
+pub async fn named_volumes(call: &Call) -> Result<BTreeSet<PathId>, Error> {
+    let volumes = call.read(|services, _| services.named_volumes()).await?;
+    Ok(volumes.into_iter().map(|view| view.id).collect())
+}
+
+/// Fails if the change defines a named volume, and this scheduler can have none.
+pub fn check_volumes(call: &Call, change: &Change) -> Result<(), Error> {
+    match change {
+        Change::Group { group, .. } if defines_volumes(group) => call.require_named_volumes(),
+        _ => Ok(()),
+    }
 }
 
 fn defines_volumes(group: &GroupUpdate) -> bool {

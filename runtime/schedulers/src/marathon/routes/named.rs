@@ -53,6 +53,26 @@ fn keys(services: &Services, id: &PathId, meant: Meant) -> Vec<Arc<str>> {
     keys
 }
 
+/// The apps and named volumes with these names, since both can have one name. `field` is where the
+/// names come from.
+pub fn owners<'a>(
+    field: &str,
+    names: impl Iterator<Item = &'a str>,
+) -> Result<BTreeSet<PathId>, Error> {
+    let mut owners = BTreeSet::new();
+    for name in names.take(NAMED_VOLUMES_MAX) {
+        let Ok(id) = PathId::parse(name) else {
+            return Err(Error::bad_request(format!(
+                "{field} must be a name such as /shop/data, not '{}'.",
+                excerpt(name)
+            )));
+        };
+        owners.extend(PathId::of_volume_name(id.as_str()));
+        owners.insert(id);
+    }
+    Ok(owners)
+}
+
 impl Call {
     /// The key of the copy that a volume's name stands for, if the caller may manage its data.
     pub async fn key_of(&self, name: &str, meant: Meant) -> Result<Arc<str>, Error> {
@@ -73,20 +93,9 @@ impl Call {
         Err(Error::not_found(message))
     }
 
-    /// The owners that the parameter `startEmpty` names. An app and a volume can have one name.
+    /// The owners that the parameter `startEmpty` names.
     pub fn start_empty(&self) -> Result<BTreeSet<PathId>, Error> {
-        let mut owners = BTreeSet::new();
-        for name in self.query.all("startEmpty").take(NAMED_VOLUMES_MAX) {
-            let Ok(id) = PathId::parse(name) else {
-                return Err(Error::bad_request(format!(
-                    "The parameter 'startEmpty' must be a name such as /shop/data, not '{}'.",
-                    excerpt(name)
-                )));
-            };
-            owners.extend(PathId::of_volume_name(id.as_str()));
-            owners.insert(id);
-        }
-        Ok(owners)
+        owners("The parameter 'startEmpty'", self.query.all("startEmpty"))
     }
 
     /// Fails unless the masters accept this scheduler's named volumes.

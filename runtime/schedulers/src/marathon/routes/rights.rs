@@ -1,23 +1,16 @@
 //! Authorization for Marathon's API: who may call each route, and view or change each app.
 
-use super::Api;
 use super::call::Call;
-use super::hosts::Hosts;
-use super::pending::PendingChange;
 use crate::marathon::error::Error;
-use crate::marathon::guarded_name;
 use crate::marathon::request::Route;
-use crate::rights::may_launch;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tepui_core::access::{Action, Launch, Object, Rights};
+use tepui_core::access::{Action, Object};
 use tepui_process::access::{Caller, Need};
-use tepui_services::{Affected, Change, Group, PathId, Selection};
-use tepui_workload::TaskSpec;
+use tepui_services::{Group, PathId, Selection};
 
 /// One example path for each [`Route`], for the server's list of routes.
 pub const PATHS: [&str; 61] = [
@@ -84,7 +77,7 @@ pub const PATHS: [&str; 61] = [
     "/tepui/v1/{name}",
 ];
 
-/// The permission that the request gate requires. [`Call::check`] and the handlers check the
+/// The permission that the request gate requires. The scheduler and the handlers check the
 /// individual apps.
 pub fn need(head: &Parts) -> Option<Need> {
     let reads = matches!(head.method, Method::GET | Method::HEAD);
@@ -173,25 +166,13 @@ pub fn need(head: &Parts) -> Option<Need> {
     })
 }
 
-/// The name that a permission pattern must match to cover everything in the group.
-fn all_in(group: &PathId) -> String {
-    format!("{}/%", group.as_str().trim_end_matches('/'))
-}
-
 fn forbidden(why: String) -> Error {
     Error::new(StatusCode::FORBIDDEN, why)
 }
 
 /// Whether the caller may see this app or named volume.
 pub fn sees(caller: &Caller, id: &PathId) -> bool {
-    caller.may(Action::ViewApps, &Object::app(&guarded_name(id)))
-}
-
-/// Refuses a request that affects the app `id`, which the caller may not see. Only the audit log
-/// names the app.
-fn refuse_hidden(caller: &Caller, id: &PathId) -> String {
-    let what = "change a deployment that includes another team's app";
-    caller.forbid(Action::UpdateApps, &Object::app(id.as_str()), what)
+    caller.may(Action::ViewApps, &Object::app(&id.guarded_name()))
 }
 
 /// When a load balancer's report was last audited, for each caller. Balancers report every few
@@ -218,7 +199,7 @@ impl AuditedReports {
 /// Removes the apps that the caller may not see, and the groups that become empty. Returns whether
 /// anything is left.
 fn prune(caller: &Caller, group: &mut Group) -> bool {
-    if caller.may(Action::ViewApps, &Object::app(&all_in(&group.id))) {
+    if caller.may(Action::ViewApps, &Object::app(&group.id.guarded_members())) {
         return true;
     }
     group.volumes.clear();
@@ -238,12 +219,14 @@ impl Call {
     }
 
     pub fn require(&self, action: Action, id: &PathId) -> Result<(), Error> {
-        let decided = self.caller.decide(action, &Object::app(&guarded_name(id)));
+        let decided = self.caller.decide(action, &Object::app(&id.guarded_name()));
         decided.map_err(|refusal| forbidden(refusal.message))
     }
 
     pub fn require_group(&self, action: Action, id: &PathId) -> Result<(), Error> {
-        let decided = self.caller.decide(action, &Object::app(&all_in(id)));
+        let decided = self
+            .caller
+            .decide(action, &Object::app(&id.guarded_members()));
         decided.map_err(|refusal| forbidden(refusal.message))
     }
 
@@ -291,158 +274,6 @@ impl Call {
             && self.api.audited_reports.is_due(name)
         {
             self.caller.record_as(action, "a load balancer's reports");
-        }
-        Ok(())
-    }
-
-    /// Checks the permissions for the ids in a change. This runs first, so that scheduler errors
-    /// cannot reveal anything about other teams' apps.
-    pub async fn check(&self, change: &PendingChange) -> Result<(), Error> {
-        let action = Action::UpdateApps;
-        let change = match change {
-            PendingChange::Complete(change) => change,
-            PendingChange::Updates { apps, .. } => {
-                return apps.iter().try_for_each(|(id, _)| self.require(action, id));
-            }
-        };
-        match change {
-            Change::Apps { apps, .. } => {
-                apps.iter().try_for_each(|(id, _)| self.require(action, id))
-            }
-            Change::DeleteApp(id) | Change::Restart(id) => self.require(action, id),
-            Change::KillAndScale(tasks) => self.require_tasks(action, tasks),
-            Change::Group { group, .. } => self.require_group(action, &group.id),
-            Change::ScaleGroup(id, _) | Change::RevertGroup(id, _) | Change::DeleteGroup(id) => {
-                self.require_group(action, id)
-            }
-            Change::Rollback(id) | Change::AutoRevert(id) => self.check_deployment(id).await,
-            Change::Attach { volumes, replace } => {
-                (volumes.iter().chain(replace)).try_for_each(|key| self.require_volume(key))
-            }
-        }
-    }
-
-    /// Checks that the caller may change all apps of a deployment. That set of apps never changes.
-    pub async fn check_deployment(&self, id: &tepui_services::DeploymentId) -> Result<(), Error> {
-        if self.caller.is_open() {
-            return Ok(());
-        }
-        let all = self.read(|services, _| services.deployments()).await?;
-        let found = all
-            .into_iter()
-            .find(|view| view.deployment.id == *id)
-            .ok_or_else(|| tepui_services::Error::NoDeployment(id.clone()))?;
-        for app in &found.deployment.apps {
-            if !sees(&self.caller, &app.id) {
-                return Err(forbidden(refuse_hidden(&self.caller, &app.id)));
-            }
-            self.require(Action::UpdateApps, &app.id)?;
-        }
-        Ok(())
-    }
-
-    /// Returns the [`Guard`] that checks the effects of a change, or `None` if the caller has all
-    /// permissions.
-    pub async fn guard(&self) -> Result<Option<Guard>, Error> {
-        if self.caller.rights().is_admin() {
-            return Ok(None);
-        }
-        let hosts = self.read(|services, _| Hosts::of(services)).await?;
-        Ok(Some(Guard {
-            caller: self.caller.clone(),
-            hosts,
-            api: Arc::clone(&self.api),
-        }))
-    }
-}
-
-/// Decides whether a caller with limited permissions may cause all the effects of a change.
-pub struct Guard {
-    caller: Caller,
-    hosts: Hosts,
-    api: Arc<Api>,
-}
-
-impl Guard {
-    pub fn rights(&self) -> Arc<Rights> {
-        Arc::clone(&self.caller.identity().rights)
-    }
-
-    pub(crate) fn check(&self, affected: &Affected) -> Result<(), String> {
-        match affected {
-            Affected::App {
-                id,
-                outlines,
-                certificates,
-            } => {
-                if !sees(&self.caller, id) {
-                    return Err(refuse_hidden(&self.caller, id));
-                }
-                self.check_app(id, outlines)?;
-                self.check_certificates(id, certificates)
-            }
-            Affected::Volume(name) => self.check_volume(name),
-            Affected::Data { id, effect } => self.check_data(id, effect),
-            Affected::Roles => self.check_app(&PathId::root(), &[]).map_err(|why| {
-                format!("Choosing roles requires the permission to change all apps: {why}")
-            }),
-        }
-    }
-
-    fn check_volume(&self, name: &str) -> Result<(), String> {
-        if self.caller.rights().may_mount(name) {
-            return Ok(());
-        }
-        let what = format!(
-            "define or mount the volume {name}: that needs the permission to deploy all apps of \
-             its group"
-        );
-        let object = Object::app(name);
-        Err(self.caller.forbid(Action::UpdateApps, &object, &what))
-    }
-
-    fn check_data(&self, id: &PathId, effect: &str) -> Result<(), String> {
-        let name = guarded_name(id);
-        let object = Object::app(&name);
-        if self.caller.may(Action::ManageData, &object) {
-            return Ok(());
-        }
-        let id = id.shown();
-        let what = format!(
-            "make this change, because it would {effect} of {id}: that needs the verb 'run' there"
-        );
-        Err(self.caller.forbid(Action::ManageData, &object, &what))
-    }
-
-    /// Load balancers do not check whether an app's author may use a certificate's secret.
-    fn check_certificates(&self, id: &PathId, secrets: &[String]) -> Result<(), String> {
-        let launch = Launch {
-            secrets: secrets.to_vec(),
-            ..Launch::default()
-        };
-        let object = Object::app(id.as_str());
-        self.caller.rights().may_launch(&launch).map_err(|what| {
-            let what = format!("{what} in {object}");
-            self.caller.forbid(Action::RunTasks, &object, &what)
-        })
-    }
-
-    fn check_app(&self, id: &PathId, outlines: &[TaskSpec]) -> Result<(), String> {
-        let object = Object::app(id.as_str());
-        // `Call::check` has already audited the change. Call `decide`, which writes to the audit
-        // log, only for a refusal.
-        if !self.caller.may(Action::UpdateApps, &object) {
-            let decided = self.caller.decide(Action::UpdateApps, &object);
-            return decided.map_err(|refusal| refusal.message);
-        }
-        for outline in outlines {
-            may_launch(
-                &self.caller,
-                &object,
-                outline,
-                &self.api.settings.config.user,
-            )?;
-            self.hosts.check(&self.caller, id, outline)?;
         }
         Ok(())
     }

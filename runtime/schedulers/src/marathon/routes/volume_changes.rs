@@ -91,14 +91,11 @@ impl Call {
         change: VolumeChange,
         terms: Terms,
     ) -> Result<Result<Reply, Rejected>, Error> {
-        let guard = self.guard().await?;
+        let author = self.author();
         let rights = Arc::clone(&self.caller.identity().rights);
         let prepare = move |services: &Services, now| {
-            if let Some(guard) = &guard {
-                for affected in services.affected_by_volume_change(&change, now) {
-                    let checked = guard.check(&affected);
-                    checked.map_err(|why| Err(Rejected::Forbidden(why)))?;
-                }
+            for affected in services.affected_by_volume_change(&change, now) {
+                author.permit(services, &affected).map_err(Err)?;
             }
             let basis = terms.basis.filter(|_| !is_repeated(services, &change, now));
             let intent = Intent {

@@ -6,6 +6,7 @@ mod deploy_rights;
 mod hints;
 mod named;
 mod network;
+mod orders;
 mod pods;
 mod readers;
 mod refusals;

@@ -16,7 +16,7 @@ use tepui_core::scheduler::replicated::{Entries, Replicated, Step};
 use tepui_core::time::{Now, Time, Wall};
 use tepui_documents::Kind;
 use tepui_process::access::{Caller, How, Identity};
-use tepui_services::{Config, Request, Services};
+use tepui_services::{Config, Intent, Request, Services};
 
 const SHOP: &str = "\
 id: /shop
@@ -76,11 +76,8 @@ fn placed() -> Api {
     let step = &mut Step::default();
     services.on_event(now, &subscribed, step);
     services.on_event(now, &Event::Reconciled, step);
-    let request = Request::Change {
-        change: tepui_formats::app_or_group(&read(SHOP)).unwrap().0,
-        force: false,
-        dry_run: false,
-    };
+    let (change, _) = tepui_formats::app_or_group(&read(SHOP)).unwrap();
+    let request = Request::apply(Intent::of(change, false));
     services.on_request(now, request, step).unwrap();
     let free: Resources = "cpus:9;mem:9000;disk:90000;ports:[31000-32000]"
         .parse()

@@ -1,7 +1,6 @@
 //! The Prometheus metrics of each app and named volume, from the leader's latest round.
 
 use super::{AppState, Latest, Usage, now, subject};
-use crate::marathon::guarded_name;
 use std::sync::Arc;
 use tepui_core::access::{Action, Object, Rights, Verb};
 use tepui_http::server::prometheus::{head, sample};
@@ -187,7 +186,7 @@ fn of_named_volumes(latest: &Latest, rights: &Rights) -> String {
         Some("The size of a named volume that has one."),
     );
     for (id, own) in &latest.named_volumes {
-        if !rights.allows(Action::ViewApps, &Object::app(&guarded_name(id))) {
+        if !rights.allows(Action::ViewApps, &Object::app(&id.guarded_name())) {
             continue;
         }
         let name = id.shown();
