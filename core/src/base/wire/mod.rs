@@ -54,7 +54,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// The version of the schema that this build writes.
-pub const VERSION: u16 = 10;
+pub const VERSION: u16 = 11;
 
 /// The version that release 0.4.0 writes. Compare with such a constant, and not with [`VERSION`],
 /// to refuse a feature that older nodes lack: it must stay available during later upgrades.
