@@ -21,6 +21,9 @@ use tepui_services::{
 use tepui_workload::{Basis, RequestKey};
 use tokio::sync::oneshot;
 
+/// What a preparation has found out, and the request that follows from it.
+pub type Step<T> = (T, Option<Request>);
+
 /// The caller of a change, inside the scheduler's loop.
 #[derive(Clone)]
 pub struct Author {
@@ -234,7 +237,7 @@ impl Call {
     /// before anything else. Without one, the answer is [`Reply::Done`].
     pub async fn in_one_step<T: Send + 'static>(
         &self,
-        prepare: impl FnOnce(&Services, Now) -> Result<(T, Option<Request>), Error> + Send + 'static,
+        prepare: impl FnOnce(&Services, Now) -> Result<Step<T>, Error> + Send + 'static,
     ) -> Result<(T, Answer), Error> {
         let (sender, mut receiver) = oneshot::channel();
         let prepare = move |services: &Services, now| {
