@@ -1,7 +1,7 @@
 //! The requests that the scheduler accepts, and its replies.
 
-use super::{Control, Deployment, DeploymentId, Error, ProbeResult, Problem, Task, Traffic};
 use super::{DataChanges, Hint, Intent, Plan, Receipt, VolumeDifference};
+use super::{Deployment, DeploymentId, Error, ProbeResult, Problem, Task, Traffic};
 use crate::definition::{App, Definition, GroupVolume, PathId, Ratio, Version};
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -16,15 +16,25 @@ use tepui_workload::{Basis, RequestKey, SecretVersions, TaskSpec};
 /// A request to the scheduler. A rejected request changes nothing.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Request {
-    /// Changes apps or groups, and starts a deployment. The answer is [`Reply::Changed`].
-    Change {
-        /// The requested change to apps or groups.
-        change: Change,
-        /// Cancels the deployments that lock the affected apps.
-        force: bool,
-        /// If set, the scheduler validates and plans the change, but does not apply it. Locks that
-        /// running deployments hold on the apps are ignored.
-        dry_run: bool,
+    /// Asks for [`crate::Services::plan`]. The answer is [`Reply::Planned`].
+    Plan {
+        /// What the caller wants.
+        intent: Intent,
+        /// The caller's permissions.
+        rights: Arc<Rights>,
+    },
+    /// Plans an intent, and applies it in the same step. The answer is [`Reply::Applied`] or
+    /// [`Reply::Repeated`].
+    Apply {
+        /// What the caller wants.
+        intent: Intent,
+        /// The caller's permissions. Immediately before this step, the driver must check them for
+        /// the new tasks in [`crate::Services::affected`].
+        rights: Arc<Rights>,
+        /// The basis of the plan that the caller has confirmed, for [`Error::Stale`].
+        basis: Option<Basis>,
+        /// A request with the key of an accepted one gets its result, and changes nothing.
+        key: Option<RequestKey>,
     },
     /// Kills tasks, which are then replaced. The answer is [`Reply::Killed`].
     Kill {
@@ -34,9 +44,7 @@ pub enum Request {
         /// this includes the app's volumes that no task uses.
         wipe: bool,
     },
-    /// Stops a deployment without undoing it.
-    Cancel(DeploymentId),
-    /// Resets the backoff of an app.
+    /// Resets the backoff of an app, for the driver. Users send [`super::Command::ResetDelay`].
     ResetDelay(PathId),
     /// Stores a URL that receives all events.
     Subscribe(String),
@@ -55,25 +63,10 @@ pub enum Request {
     /// The versions of the masters' secrets. The driver sends them to each new leader, and after
     /// a deletion.
     Secrets(SecretVersions),
-    /// Like [`Request::Change`], for a caller with limited permissions. The driver must check them
-    /// against [`crate::Services::affected`] immediately before this step.
-    Guarded {
-        /// The change that the caller requests.
-        change: Change,
-        /// Whether to cancel running deployments that lock the apps affected by the change.
-        force: bool,
-        /// Whether to only validate and plan the change.
-        dry_run: bool,
-        /// The caller's permissions, for [`crate::Reclaim::ByPermission`].
-        #[serde(default)]
-        rights: Arc<Rights>,
-    },
     /// For each app, how many of its next tasks go to which agent, regardless of its constraints.
     /// The simulator uses this for the placed instances of a scenario, and for exports from release
     /// 0.2.0. It is not stored, and no API exposes it.
     Prescribe(BTreeMap<PathId, BTreeMap<AgentId, usize>>),
-    /// Pauses, resumes or promotes a deployment.
-    Control(DeploymentId, Control),
     /// The CPU usage of the tasks in [`crate::Services::measured_tasks`], in thousandths of a CPU.
     CpuUse(Vec<(TaskId, u64)>),
     /// Reports the traffic that a registered load balancer has measured for each app. If a sleeping
@@ -84,8 +77,6 @@ pub enum Request {
         /// The traffic of each app.
         apps: Vec<(PathId, Traffic)>,
     },
-    /// Resets an autoscaled app to the number of instances in its definition.
-    Rescale(PathId),
     /// Moves each task to the given agent, or to any other one. The request expires after 60
     /// seconds unless it is repeated.
     Move(Vec<(TaskId, Option<AgentId>)>),
@@ -94,9 +85,6 @@ pub enum Request {
     /// Destroys the volumes with this key, unless a task uses them, or they are a named volume
     /// that an app's definition mounts.
     Wipe(Arc<str>),
-    /// Destroys the kept volumes of the apps that the change with this version removed. Named
-    /// volumes stay.
-    WipeRemoved(Version),
     /// Lets an app continue without the volumes with this key. The volumes remain until they are
     /// wiped. Only allowed if the volumes are unknown or lost, or belong to an instance that is not
     /// running.
@@ -119,42 +107,8 @@ pub enum Request {
     ChangedSecrets(SecretVersions),
     /// A request about the procedures that move and restore volumes.
     Procedures(super::ProcedureRequest),
-    /// Like [`Request::Guarded`], with the order that some volumes may start empty although the
-    /// change leaves data behind. See [`DataChanges::unconfirmed`].
-    StartingEmpty {
-        /// The change that the caller requests.
-        change: Change,
-        /// Whether to cancel running deployments that lock the apps affected by the change.
-        force: bool,
-        /// Whether to only validate and plan the change.
-        dry_run: bool,
-        /// The caller's permissions; [`Rights::all`] if they are not limited.
-        rights: Arc<Rights>,
-        /// The ids of named volumes, or of apps for their own volumes.
-        volumes: BTreeSet<PathId>,
-    },
     /// A request about the restore of all volumes after the loss of all hosts.
     Recovery(super::RecoveryRequest),
-    /// Asks for [`crate::Services::plan`]. The answer is [`Reply::Planned`].
-    Plan {
-        /// What the caller wants.
-        intent: Intent,
-        /// The caller's permissions.
-        rights: Arc<Rights>,
-    },
-    /// Plans an intent, and applies it in the same step. The answer is [`Reply::Applied`] or
-    /// [`Reply::Repeated`].
-    Apply {
-        /// What the caller wants.
-        intent: Intent,
-        /// The caller's permissions. Immediately before this step, the driver must check them for
-        /// the new tasks in [`crate::Services::affected`].
-        rights: Arc<Rights>,
-        /// The basis of the plan that the caller has confirmed, for [`Error::Stale`].
-        basis: Option<Basis>,
-        /// A request with the key of an accepted one gets its result, and changes nothing.
-        key: Option<RequestKey>,
-    },
 }
 
 /// A change to the desired state. It is applied atomically.
@@ -287,8 +241,6 @@ pub type Answer = Result<Reply, Error>;
 /// The answer to a request that was accepted.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Reply {
-    /// The change was stored.
-    Changed(Box<Changed>),
     /// These tasks are being killed.
     Killed(Vec<Arc<Task>>),
     /// The request has no other result.
@@ -307,7 +259,7 @@ pub enum Reply {
     Repeated(Receipt),
 }
 
-/// The result of a [`Change`].
+/// The result of the changes of an [`Intent`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Changed {
     /// The deployment. If nothing changed, it has no steps, is already finished, and has the

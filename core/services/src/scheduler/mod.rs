@@ -425,15 +425,6 @@ impl Replicated for Services {
     /// at its size limit, but others, such as deletions, are still handled.
     fn grows_state(request: &Request) -> bool {
         match request {
-            Request::Change { change, .. }
-            | Request::Guarded { change, .. }
-            | Request::StartingEmpty { change, .. } => matches!(
-                change,
-                Change::Apps { .. }
-                    | Change::Group { .. }
-                    | Change::ScaleGroup(..)
-                    | Change::RevertGroup(..)
-            ),
             Request::Apply { intent, .. } if intent.starts_procedure() => true,
             Request::Apply { intent, .. } => intent.changes.iter().any(|change| {
                 matches!(

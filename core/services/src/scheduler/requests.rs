@@ -1,10 +1,9 @@
 //! Passes requests to the machines and apps. Each is checked completely before anything is changed.
 
 use super::{Services, Turn};
-use crate::api::{Answer, Command, Error, Intent, KillCause, Reply, Request, Selection, Task};
+use crate::api::{Answer, Command, Error, KillCause, Reply, Request, Selection, Task};
 use crate::definition::PathId;
 use crate::keys::CALLBACKS;
-use crate::service::Service;
 use crate::volumes::{self, Input as ToVolumes};
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -13,7 +12,6 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
-use tepui_core::access::Rights;
 use tepui_core::wire;
 
 const CALLBACKS_MAX: usize = 100;
@@ -36,11 +34,7 @@ impl Services {
                 basis,
                 key,
             } => return self.apply(&intent, &rights, basis, key, turn),
-            Request::Change { .. } | Request::Guarded { .. } | Request::StartingEmpty { .. } => {
-                return self.handle_change(request, turn);
-            }
             Request::Kill { tasks, wipe } => return self.kill(&tasks, wipe, turn),
-            Request::Cancel(id) => self.run_command(&Command::Cancel(id), turn)?,
             Request::ResetDelay(id) => self.run_command(&Command::ResetDelay(id), turn)?,
             Request::Subscribe(url) => self.subscribe(url, turn)?,
             Request::Unsubscribe(url) => {
@@ -52,12 +46,8 @@ impl Services {
                 self.shared
                     .on_balancer(&name, &removed, turn.now, turn.step)?;
             }
-            Request::Control(id, control) => {
-                self.run_command(&Command::Control(id, control), turn)?;
-            }
             Request::CpuUse(uses) => self.on_cpu_use(uses, turn),
             Request::Traffic { name, apps } => self.on_traffic(&name, &apps, turn),
-            Request::Rescale(id) => drop(self.touch_service(&id, turn, Service::rescale)),
             Request::Move(moves) => self.start_moves(moves, turn)?,
             Request::Spare(id, on) => {
                 return self.ask_volumes(volumes::Request::Spare(id, on, Duration::ZERO), turn);
@@ -65,9 +55,6 @@ impl Services {
             Request::Wipe(key) => {
                 self.procedures.check_wipe(&key)?;
                 return self.ask_volumes(volumes::Request::Wipe(key), turn);
-            }
-            Request::WipeRemoved(version) => {
-                return self.ask_volumes(volumes::Request::WipeRemoved(version), turn);
             }
             Request::SetAside(key) => {
                 return self.ask_volumes(volumes::Request::SetAside(key), turn);
@@ -95,40 +82,6 @@ impl Services {
             }
         }
         Ok(Reply::Done)
-    }
-
-    fn handle_change(&mut self, request: Request, turn: &mut Turn<'_>) -> Answer {
-        let (intent, rights, dry_run) = match request {
-            Request::Change {
-                change,
-                force,
-                dry_run,
-            } => (Intent::of(change, force), Arc::new(Rights::all()), dry_run),
-            Request::Guarded {
-                change,
-                force,
-                dry_run,
-                rights,
-            } => (Intent::of(change, force), rights, dry_run),
-            Request::StartingEmpty {
-                change,
-                force,
-                dry_run,
-                rights,
-                volumes,
-            } => {
-                let mut intent = Intent::of(change, force);
-                intent.start_empty = volumes;
-                (intent, rights, dry_run)
-            }
-            _ => unreachable!("the caller has matched the request"),
-        };
-        let changed = if dry_run {
-            self.plan(&intent, &rights, turn.now)?.changed
-        } else {
-            (self.apply(&intent, &rights, None, None, turn)?).into_changed()
-        };
-        Ok(Reply::Changed(Box::new(changed.expect("it has a change"))))
     }
 
     /// Stores a callback URL that receives all events. This implements Marathon's event
