@@ -74,7 +74,7 @@ pub(super) fn add_named(call: &Call, reply: &mut Reply) {
         ]
     };
     edit(call, reply, |_: ListVolumes, listed| {
-        listed.named_volumes = all()
+        listed.named_volumes = all();
     });
     edit(call, reply, |_: ListApps, apps| {
         if let Some(listed) = &mut apps.volumes {

@@ -18,11 +18,11 @@ fn delete(volumes: BTreeSet<Arc<str>>) -> VolumeChange {
     VolumeChange::Delete { owner, volumes }
 }
 
-fn reason(error: Error) -> RefusalReason {
+fn reason(error: &Error) -> RefusalReason {
     let Error::Refused(reason, _) = error else {
         panic!("{error:?} has no reason");
     };
-    reason
+    *reason
 }
 
 impl Host {
@@ -135,7 +135,7 @@ fn a_recovery_says_whether_it_recreates_its_app_and_what_it_replaces() {
 
     host.change(put(&db(2)));
     let error = host.plan_of(&recovery).unwrap_err();
-    assert_eq!(reason(error), RefusalReason::Ambiguous);
+    assert_eq!(reason(&error), RefusalReason::Ambiguous);
     let second = host.used_key();
     let recovery = host.recovery_of(&first, &[&second]);
     let effects = host.effects_of(&recovery);
@@ -158,7 +158,7 @@ fn no_task_is_stopped_for_a_volume_on_an_absent_host() {
     host.disconnect(0);
     let recovery = host.recovery_of(&first, &[]);
     let error = host.plan_of(&recovery).unwrap_err();
-    assert_eq!(reason(error), RefusalReason::Unavailable);
+    assert_eq!(reason(&error), RefusalReason::Unavailable);
     host.change(put(&db(0)));
     host.plan_of(&recovery).unwrap();
 }
@@ -197,7 +197,7 @@ fn a_procedure_starts_only_with_the_confirmed_plan() {
 
     let control = |control| VolumeChange::Control(id.clone(), control);
     let error = host.plan_of(&control(ProcedureControl::Renew)).unwrap_err();
-    assert_eq!(reason(error), RefusalReason::Conflict);
+    assert_eq!(reason(&error), RefusalReason::Conflict);
     let cancel = Command::Volumes(control(ProcedureControl::Cancel));
     host.bench.request(Request::apply(cancel.into())).unwrap();
     assert_eq!(host.keys(VolumeState::Spare), [].into());
