@@ -6,8 +6,10 @@
 //! | `plans.stale-plans-change-nothing` | with a wrong basis, and after a colleague's change |
 //! | `plans.refusals-change-nothing` | the whole state stays the same, and nothing is sent |
 //! | `plans.keys-have-one-effect` | a repetition gets the first result, also from a new leader |
+//! | `plans.volume-changes-match-their-requests` | see [`volumes`] |
 
 mod effects;
+pub(crate) mod volumes;
 
 use crate::successor;
 use std::sync::Arc;

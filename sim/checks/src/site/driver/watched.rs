@@ -178,6 +178,9 @@ impl Watched {
     /// Passes a request on, and checks it by the rules for its kind.
     fn ask(&mut self, now: Now, request: Request, step: &mut Step<Output>) -> Option<Answer> {
         let services = self.services.as_mut()?;
+        if self.verdict.is_ok() {
+            self.verdict = plans::volumes::check(services, now, &request);
+        }
         let (answer, verdict) = match request {
             // The rules describe copies on other hosts, and not those in a place.
             Request::Backups(own) if services.backup_place().is_none() => {
