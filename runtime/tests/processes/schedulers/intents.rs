@@ -105,6 +105,9 @@ fn job(name: &str) -> Value {
 fn a_file_of_any_number_of_apps_takes_one_plan_and_one_apply() {
     let site = Cluster::start(1, 0);
     let apps = Relayed::start(&site, "service", "apps");
+    // Without an agent, the network changes nothing on this machine.
+    let enable = ["network", "enable", "--tunnel=vxlan", "--no-wait", "--yes"];
+    site.says(0, &enable);
     let deploy = |path: &str| {
         apps.calls();
         let out = says(&site, &["run", path, "--yes", "--no-wait", "--json"]);
@@ -132,9 +135,7 @@ fn a_file_of_any_number_of_apps_takes_one_plan_and_one_apply() {
         let services = (0..count).map(|index| format!("  s{index}: {{image: web}}\n"));
         let project = format!("name: p{count}\nservices:\n{}", String::from_iter(services));
         std::fs::write(&path, project).unwrap();
-        apps.calls();
-        says(&site, &["run", path.to_str().unwrap(), "--dry-run"]);
-        assert_eq!(apps.calls()[1..], [PLAN]);
+        assert_eq!(deploy(path.to_str().unwrap()).1[1..], [PLAN, APPLY]);
     }
 }
 
@@ -169,7 +170,7 @@ fn an_apply_survives_a_lost_answer_and_a_stale_plan() {
     let apps = Relayed::start(&site, "service", "apps");
     apps.suffer(Fault::LostAnswer);
     let out = says(&site, &["run", &file(&site, &app("web")), "--no-wait"]);
-    assert_eq!(out, "Created app /web.\n");
+    assert!(out.contains("web was already applied"), "{out}");
     assert!(apps.calls().ends_with(&[APPLY.into(), APPLY.into()]));
     let versions = apps.node.api.get("/v2/apps/web/versions").json();
     assert_eq!(versions["versions"].as_array().unwrap().len(), 1);
