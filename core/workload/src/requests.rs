@@ -71,9 +71,10 @@ impl FromStr for Basis {
 pub struct RequestKey {
     caller: String,
     text: String,
-    /// The fingerprint of the request. Recordings hide a field with this name, because the request
-    /// may contain secret values.
-    digest: u64,
+    /// The fingerprint of the request, which may contain secret values. A recording replaces bytes
+    /// by a placeholder of the same length, so its replay stores entries of the same size.
+    #[serde(with = "wire::bytes")]
+    digest: Vec<u8>,
 }
 
 /// Why a [`RequestKey`] cannot be used.
@@ -109,7 +110,7 @@ impl RequestKey {
         Ok(RequestKey {
             caller: caller.into(),
             text: text.into(),
-            digest: fingerprint(request),
+            digest: fingerprint(request).to_le_bytes().into(),
         })
     }
 }
