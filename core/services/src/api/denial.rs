@@ -11,8 +11,6 @@ use tepui_core::access::{Action, LaunchDenied, Object};
 /// What a caller may not do. `Display` completes the sentence "NAME may not".
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Denial {
-    /// To see this app.
-    View(PathId),
     /// To kill the tasks of this app.
     Kill(PathId),
     /// To change this app.
@@ -63,7 +61,6 @@ impl Denial {
     #[must_use]
     pub const fn action(&self) -> Action {
         match self {
-            Denial::View(_) => Action::ViewApps,
             Denial::Kill(_) => Action::KillTasks,
             Denial::ManageData(_) | Denial::Data(..) => Action::ManageData,
             Denial::Secret(..) => Action::RunTasks,
@@ -81,8 +78,7 @@ impl Denial {
     #[must_use]
     pub fn object(&self) -> Cow<'_, str> {
         match self {
-            Denial::View(id)
-            | Denial::Kill(id)
+            Denial::Kill(id)
             | Denial::Update(id)
             | Denial::ManageData(id)
             | Denial::Hidden(id)
@@ -101,8 +97,7 @@ impl fmt::Display for Denial {
         let name = self.object();
         let object = Object::app(&name);
         match self {
-            Denial::View(_)
-            | Denial::Kill(_)
+            Denial::Kill(_)
             | Denial::Update(_)
             | Denial::UpdateGroup(_)
             | Denial::ManageData(_) => {

@@ -114,12 +114,6 @@ pub enum Error {
     /// The request's basis no longer holds (HTTP 409). This is the current plan.
     #[error("Nothing was changed, because the preview is out of date. Confirm the new one.")]
     Stale(Box<Plan>),
-    /// The app was changed or removed after this version, which the author has seen (HTTP 409).
-    #[error(
-        "Nothing was changed, because {0} was changed or removed after the version {1} that you \
-         have edited. Load it again, and repeat your change."
-    )]
-    Outdated(PathId, Version),
     /// The request's key cannot be used (HTTP 422).
     #[error("{0}")]
     Key(KeyError),

@@ -5,7 +5,7 @@ use super::{
 };
 use crate::definition::{PathId, Version};
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -35,9 +35,6 @@ pub struct Intent {
     /// Whether to delete the volumes of the removed apps instead of keeping them. Named volumes
     /// stay. All changes must be removals.
     pub wipe: bool,
-    /// The versions of apps that the author has seen. The intent is refused with
-    /// [`Error::Outdated`] if one of these apps has another definition by now.
-    pub based_on: BTreeMap<PathId, Version>,
 }
 
 /// Something that changes no definition.

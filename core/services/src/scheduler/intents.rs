@@ -49,7 +49,6 @@ impl Services {
         if !rights.is_admin() {
             self.permit_named(intent, rights)?;
         }
-        self.check_based_on(intent)?;
         if let Some(command) = &intent.command {
             return Ok((self.plan_command(command, intent.force, rights, now)?, None));
         }
@@ -105,22 +104,6 @@ impl Services {
             self.receipts.insert(key, Receipt::of(&plan), turn.step);
         }
         Ok(Reply::Applied(Box::new(plan)))
-    }
-
-    fn check_based_on(&self, intent: &Intent) -> Result<(), Error> {
-        for (id, version) in &intent.based_on {
-            // A restart, or a deployment that only waits for the app, also creates a version. The
-            // author would undo nothing of those.
-            let seen = self.catalog.archive.get(id, *version);
-            let is_same = match (&seen, self.stored_app(id)) {
-                (Some(seen), Some(current)) => *seen.app == *current,
-                _ => false,
-            };
-            if !is_same {
-                return Err(Error::Outdated(id.clone(), *version));
-            }
-        }
-        Ok(())
     }
 
     fn plan_command(

@@ -54,9 +54,6 @@ impl Services {
         for change in &intent.changes {
             self.permit_change(change, rights)?;
         }
-        for id in intent.based_on.keys() {
-            require(rights, Denial::View(id.clone()))?;
-        }
         match &intent.command {
             // The plan of a change of volumes begins with its own check.
             None | Some(Command::Volumes(_)) => Ok(()),

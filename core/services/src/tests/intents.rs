@@ -253,23 +253,6 @@ fn a_colleagues_scaling_makes_a_plan_stale() {
 }
 
 #[test]
-fn an_edit_is_refused_after_a_change_of_its_app_but_not_after_a_restart() {
-    let mut bench = Bench::new();
-    let web = app("/web", 1);
-    bench.deploy(&web);
-    let seen = bench.view("/web").definition.version;
-    let mut edit = file(&[&with_cmd(&web, "two")]);
-    edit.based_on.insert(web.id.clone(), seen);
-    bench.change(Change::Restart(web.id.clone()));
-    bench.settle();
-    assert!(plan(&bench, &edit).is_ok());
-    bench.change(scale("/web", 3));
-    bench.settle();
-    let answer = apply(&mut bench, &edit, None, None);
-    assert_eq!(answer, Err(Error::Outdated(web.id, seen)));
-}
-
-#[test]
 fn a_key_has_one_effect_under_every_leader() {
     let mut bench = Bench::new();
     bench.deploy(&app("/web", 1));

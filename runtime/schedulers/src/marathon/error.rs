@@ -117,10 +117,9 @@ impl From<tepui_services::Error> for Error {
             | Rejected::NoVolume(_)
             | Rejected::NoDeployment(_) => Error::not_found(message),
             Rejected::Key(_) => Error::invalid_at("/key", message),
-            Rejected::AppExists(_)
-            | Rejected::GroupExists(_)
-            | Rejected::Stale(_)
-            | Rejected::Outdated(..) => Error::new(StatusCode::CONFLICT, message),
+            Rejected::AppExists(_) | Rejected::GroupExists(_) | Rejected::Stale(_) => {
+                Error::new(StatusCode::CONFLICT, message)
+            }
             Rejected::Locked(ids) => {
                 let ids: Vec<Value> = ids.iter().map(|id| json!({ "id": id.as_str() })).collect();
                 Error {
