@@ -3,7 +3,7 @@
 use super::{NOW, ago, answer, edit, edit_app, ok, ordered};
 use crate::change::{Change, words};
 use crate::schedulers::named::{MountingApp, NamedDetails, OtherTask};
-use crate::schedulers::operations::{ListOperations, OperationData, ShowOperationData};
+use crate::schedulers::operations::ListOperations;
 use crate::schedulers::protocol::{Outcome, Plan};
 use crate::schedulers::storage::{Backups, ListBackups, ListVolumes, Listed, Mounted, Volume};
 use crate::schedulers::usage::ShowVolumeUsage;
@@ -31,7 +31,6 @@ pub(super) fn reply(call: &Call) -> Option<Reply> {
     answer(call, |_: ListVolumes| Some(listed()))
         .or_else(|| answer(call, |_: ListBackups| Some(Backups::default())))
         .or_else(|| answer(call, operations))
-        .or_else(|| answer(call, |_: ShowOperationData| Some(OperationData::default())))
         .or_else(|| order(call))
 }
 
@@ -188,7 +187,6 @@ fn effects(change: &Change) -> Vec<VolumeEffect> {
             copies.map(VolumeEffect::Delete).collect()
         }
         Change::SetAside { volume, .. } => vec![VolumeEffect::SetAside(copy(volume))],
-        Change::BackUp { .. } => vec![VolumeEffect::BackUp],
         _ if change.starts_operation() => vec![VolumeEffect::Start(Arc::new(start(change)))],
         _ => vec![VolumeEffect::Control {
             kind: Kind::Move,

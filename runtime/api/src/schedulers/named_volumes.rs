@@ -10,7 +10,6 @@ use crate::rights::Object;
 use crate::text::{counted, mib};
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use std::collections::BTreeSet;
 
 /// The maximum number of copies that are read from one response.
@@ -189,19 +188,12 @@ pub fn page(scheduler: &Scheduler, name: &str) -> String {
     scheduler.link(&["apps"], &[("q", name)])
 }
 
-/// The names of the volumes that the definition of an app mounts.
-pub(crate) fn mounted_by(definition: &Value) -> BTreeSet<&str> {
-    let entries = definition["container"]["volumes"].as_array().into_iter();
-    let names = entries.flatten().map(|entry| &entry["external"]["name"]);
-    names.filter_map(Value::as_str).collect()
-}
-
 /// The current copies of the volumes whose names contain `part`. Empty if the scheduler does not
 /// list them, because they only add to another list.
 pub fn matching(to: &mut Connection<'_>, part: &str) -> Result<Vec<NamedVolume>, Calls> {
-    let mut named = match Volumes::read(to) {
+    let mut named = match to.query(&storage::ListVolumes::default()) {
         Err(Stop::Calls(calls)) => return Err(calls),
-        read => read.unwrap_or_default().named,
+        read => Volumes::from(read.unwrap_or_default()).named,
     };
     named.retain(|one| one.current && one.name.contains(part));
     Ok(named)

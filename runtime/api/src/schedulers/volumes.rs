@@ -2,10 +2,9 @@
 
 use super::named_volumes::{COPIES_MAX, NamedVolume};
 use super::report::report;
-use super::{App, Connection, RoutingAlert, Rows, Stop, storage};
+use super::{App, RoutingAlert, Rows, storage};
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
@@ -22,10 +21,6 @@ pub const BACKUP_PROBLEM: &str = "backup_problem";
 /// The volumes of a scheduler.
 #[derive(Clone, Debug, Default)]
 pub struct Volumes {
-    /// How long the volumes of a destroyed app are kept.
-    pub keep_seconds: f64,
-    /// See [`storage::Listed::reclaims_early`].
-    pub reclaims_early: bool,
     pub volumes: Vec<Volume>,
     /// All copies of the named volumes.
     pub named: Vec<NamedVolume>,
@@ -52,8 +47,6 @@ impl From<storage::Listed> for Volumes {
         let named = listed.named_volumes.iter().take(COPIES_MAX);
         Volumes {
             named: named.map(NamedVolume::from).collect(),
-            keep_seconds: listed.keep_seconds as f64,
-            reclaims_early: listed.reclaims_early,
             volumes: listed.volumes.into_iter().map(volume).collect(),
         }
     }
@@ -209,10 +202,6 @@ impl Removal {
 }
 
 impl Volumes {
-    pub fn read(to: &mut Connection<'_>) -> Result<Volumes, Stop> {
-        Ok(to.query(&storage::ListVolumes::default())?.into())
-    }
-
     /// Removes and returns the first copies of those named volumes that `is_wanted` accepts.
     pub fn take_named(&mut self, is_wanted: &dyn Fn(&str) -> bool) -> Vec<NamedVolume> {
         let all = std::mem::take(&mut self.named).into_iter();
@@ -250,15 +239,4 @@ impl Volumes {
         let removals = removals.take(LISTED_MAX).map(|all| Removal(all.to_vec()));
         removals.collect()
     }
-}
-
-/// The settings of the persistent volumes in the definition of an app or a pod.
-pub(crate) fn persistent(definition: &Value) -> Vec<&Value> {
-    let lists = [&definition["container"]["volumes"], &definition["volumes"]];
-    let all = lists
-        .into_iter()
-        .filter_map(Value::as_array)
-        .flatten()
-        .map(|volume| &volume["persistent"]);
-    all.filter(|settings| settings.is_object()).collect()
 }
