@@ -71,8 +71,8 @@ mod tests {
     #[test]
     fn an_instance_waits_for_its_volume_whatever_the_keep_time() {
         let first_effect = |keep: u32, state: &str| {
-            let volume = json!({ "appId": "/db", "agentId": "S1", "state": state });
-            let all = json!({ "keepSeconds": keep, "reclaimsEarly": false, "volumes": [volume] });
+            let volume = json!({ "app_id": "/db", "agent_id": "S1", "state": state });
+            let all = json!({ "keep_seconds": keep, "volumes": [volume] });
             let all = volumes(all);
             assert_eq!(effects(&all, &["S2".to_string()]), [""; 0]);
             effects(&all, &["S1".to_string()]).remove(0)
@@ -84,8 +84,8 @@ mod tests {
 
     #[test]
     fn a_named_volume_waits_even_without_keep_volumes() {
-        let volume = json!({ "name": "/shop/data", "agentId": "S1", "state": "used" });
-        let all = json!({ "keepSeconds": 0, "reclaimsEarly": false, "namedVolumes": [volume] });
+        let volume = json!({ "name": "/shop/data", "agent_id": "S1", "state": "used" });
+        let all = json!({ "keep_seconds": 0, "named_volumes": [volume] });
         let effects = effects(&volumes(all), &["S1".to_string()]);
         assert!(effects[0].contains("/shop/data is there. Its apps and jobs wait"));
     }

@@ -17,9 +17,8 @@ pub use refusal::{Refusal, Stop};
 pub use response::{POLICY, Response};
 
 use crate::model::Cluster;
-use crate::rights::{Caller, Object, Policy};
+use crate::rights::{Caller, Policy};
 use crate::routes::{self, Method, Route};
-use crate::schedulers::apps::blame_id;
 use crate::time::Moment;
 
 /// A request for a path below `/ui` or `/tepui/v1`.
@@ -109,10 +108,7 @@ fn handle(route: &Route, context: &Context<'_>) -> Result<Response, Stop> {
     if context.cluster.about.leader.is_none() && !route.is_known_without_leader() {
         return Err(Refusal::NoLeader.into());
     }
-    (route.handler)(context).map_err(|stop| match &object {
-        Object::App(id) => blame_id(id, stop),
-        _ => stop,
-    })
+    (route.handler)(context)
 }
 
 fn unknown_path(methods: Vec<Method>) -> Refusal {

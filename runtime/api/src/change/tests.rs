@@ -118,7 +118,6 @@ fn a_follower_that_has_lost_its_leader_counts_as_unreachable() {
     let code = |message: &str| {
         let reply = Reply {
             status: 503,
-            total: None,
             body: json!({ "message": message }).to_string().into_bytes(),
         };
         reply.check().unwrap_err().code()

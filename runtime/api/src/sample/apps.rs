@@ -267,7 +267,6 @@ fn deployment() -> Deployment {
             paused: false,
             apps: vec![search],
         },
-        steps: Vec::new(),
     }
 }
 

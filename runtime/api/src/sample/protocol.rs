@@ -50,7 +50,6 @@ pub fn ok(body: &impl Serialize) -> Reply {
     Reply {
         status: 200,
         body: serde_json::to_vec(body).expect("the protocol's maps have keys of text"),
-        ..Reply::default()
     }
 }
 

@@ -1,21 +1,17 @@
 //! The views of apps and their instances.
 
-use super::connection::unreadable;
 use super::deployments::Deployment;
 use super::named_volumes::NamedVolume;
 use super::report::report;
 use super::{Autoscale, Container, FailedDeployment, Rollout, Volume};
 use super::{DataWarning, RoutingAlert, VolumeAlert};
-use super::{Reply, Scheduler, Stop, counted};
+use super::{Scheduler, counted};
 use crate::answer::Refusal;
 use crate::faults::Severity;
-use crate::link::encoded;
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
-
-pub(crate) use super::definitions::definition_at;
 
 /// The maximum number of instances in an app's detail view. Instances with problems are listed
 /// first.
@@ -45,13 +41,9 @@ pub struct App {
     /// Memory per instance, in MiB.
     pub mem: f64,
     pub version: String,
-    #[serde(alias = "tasksRunning")]
     pub running: u32,
-    #[serde(alias = "tasksHealthy")]
     pub healthy: u32,
-    #[serde(alias = "tasksUnhealthy")]
     pub unhealthy: u32,
-    #[serde(alias = "tepui")]
     pub progress: Progress,
 }
 
@@ -249,12 +241,9 @@ pub struct Instance {
     pub host: String,
     /// The task's state, by its name in Mesos, such as `TASK_RUNNING`.
     pub state: String,
-    #[serde(alias = "stagedAt")]
     pub staged_at: Moment,
     pub version: String,
-    #[serde(alias = "healthCheckResults")]
     pub checks: Vec<Check>,
-    #[serde(alias = "tepui")]
     pub service: Service,
 }
 
@@ -264,7 +253,6 @@ pub struct Instance {
 #[serde(default)]
 pub struct Check {
     pub alive: bool,
-    #[serde(alias = "lastFailureCause")]
     pub last_failure_cause: Option<String>,
 }
 
@@ -345,12 +333,10 @@ impl Instance {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Failure {
-    #[serde(alias = "taskId")]
     pub task_id: String,
     pub host: String,
     pub state: String,
     pub message: String,
-    #[serde(alias = "timestamp")]
     pub at: Moment,
 }
 
@@ -417,38 +403,9 @@ pub(crate) fn absolute(id: &str) -> String {
     format!("/{}", id.trim_matches('/'))
 }
 
-/// The API path of an app or group, with `list` as its prefix.
-pub(crate) fn path(list: &str, id: &str) -> String {
-    let parts = id.split('/').filter(|part| !part.is_empty());
-    parts.fold(format!("/v2/{list}"), |path, part| {
-        format!("{path}/{}", encoded(part))
-    })
-}
-
-/// Marathon's API reads some ids as the paths of other routes, whose responses have other formats.
-/// For such an id, this turns the scheduler's apparent failure into the client's mistake.
-pub(crate) fn blame_id(id: &str, stop: Stop) -> Stop {
-    let parts = Vec::from_iter(id.split('/').filter(|part| !part.is_empty()));
-    let is_other_route = matches!(
-        parts[..],
-        [] | [.., "*" | "restart" | "tasks" | "versions"] | [.., "tasks" | "versions", _]
-    );
-    match stop {
-        Stop::Refused(Refusal::Failed(_)) if is_other_route || id.contains("::") => {
-            let id = crate::query::start(id, 200);
-            let text = format!(
-                "'{id}' cannot name an app, a group or a version, because Marathon's API gives \
-                 this path another meaning. Avoid *, ::, restart, tasks and versions."
-            );
-            Refusal::Invalid(text).into()
-        }
-        stop => stop,
-    }
-}
-
 report! {
-    /// The key `tepui` of a list of apps. All but `counts` concern all apps, not only those listed,
-    /// and are written only if the request filters by status.
+    /// What a scheduler adds to a list of apps. All but `counts` concern all apps, not only those
+    /// listed, and are set only if the list is filtered by status.
     #[derive(Debug, Default, Serialize, Deserialize)]
     pub struct AppsReport {
         /// The number of apps with each status.
@@ -461,16 +418,6 @@ report! {
         pub data_notes: Option<Vec<DataWarning>> => "dataNotes" if some,
         pub routing_alerts: Option<Vec<RoutingAlert>> => "routingAlerts" if some,
     }
-}
-
-/// Parses the scheduler's response for one app. Returns `None` if the app does not exist.
-pub(crate) fn found(reply: &Reply) -> Result<Option<Value>, Refusal> {
-    if reply.status == 404 {
-        return Ok(None);
-    }
-    let mut body: Value = reply.read()?;
-    let app = body.get_mut("app").filter(|app| app.is_object());
-    Ok(Some(app.ok_or_else(unreadable)?.take()))
 }
 
 pub(crate) fn unknown(id: &str) -> Refusal {

@@ -125,8 +125,6 @@ pub struct Calls {
 #[derive(Clone, Debug, Default)]
 pub struct Reply {
     pub status: u16,
-    /// The total number of items in a list, from the header `X-Total-Count`.
-    pub total: Option<usize>,
     pub body: Vec<u8>,
 }
 
@@ -336,11 +334,6 @@ impl<'a> Connection<'a> {
         self.replies = self.replies.get(1..).unwrap_or_default();
     }
 
-    /// The reply to the next call, if it has arrived.
-    pub fn peek(&self) -> Option<&'a Reply> {
-        self.replies.first()?.as_ref().ok()
-    }
-
     pub fn has_address(&self) -> bool {
         address(&self.framework.webui_url).is_some()
     }
@@ -387,12 +380,6 @@ impl<'a> Connection<'a> {
             }
         });
         Ok(replies.collect::<Result<_, Refusal>>()?)
-    }
-
-    /// Sends a GET request for `path`, and parses the reply.
-    pub fn get<T: DeserializeOwned>(&mut self, path: String) -> Result<T, Stop> {
-        let [reply] = self.ask([Call::get(path)])?;
-        Ok(reply.read()?)
     }
 }
 

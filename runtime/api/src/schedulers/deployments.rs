@@ -5,10 +5,8 @@ use super::report::report;
 use super::{App, Connection, Notices, Progress, Rollout, Rows, Stop, Wanted};
 use crate::query::start;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use tepui_services::{ActionKind, DeploymentView, PathId};
-
-pub(crate) const DEPLOYMENTS: &str = "/v2/deployments?embed=tepui";
 
 /// The maximum number of deployments listed, and of apps listed per deployment.
 const LISTED_MAX: usize = 50;
@@ -32,37 +30,11 @@ pub struct Deployment {
     pub version: String,
     /// What it does, as in `scaling /shop/web`.
     pub purpose: String,
-    #[serde(alias = "affectedApps")]
     pub apps: Vec<String>,
     /// The current step, counted from 1.
-    #[serde(alias = "currentStep")]
     pub step: u32,
-    #[serde(alias = "totalSteps")]
     pub step_count: u32,
-    #[serde(alias = "tepui")]
     pub current: Step,
-    #[serde(skip_serializing)]
-    #[cfg_attr(test, schemars(skip))]
-    pub(crate) steps: Vec<Actions>,
-}
-
-/// The actions in one step of a deployment's plan.
-#[derive(Clone, Debug, Deserialize)]
-pub(crate) struct Actions {
-    pub actions: Vec<Action>,
-}
-
-#[derive(Clone, Debug, Deserialize)]
-pub(crate) struct Action {
-    /// The action's name. Pods use the same names as apps.
-    #[serde(deserialize_with = "as_for_apps")]
-    pub action: String,
-    #[serde(alias = "pod")]
-    pub app: String,
-}
-
-fn as_for_apps<'de, D: serde::Deserializer<'de>>(from: D) -> Result<String, D::Error> {
-    Ok(String::deserialize(from)?.replace("Pod", "Application"))
 }
 
 report! {
@@ -129,8 +101,7 @@ impl StepProgress<'_> {
 
 report! {
     /// The key `tepui` of the response to a change of apps, and the response to a check of a job.
-    #[derive(Debug, Default, Deserialize)]
-    #[serde(default)]
+    #[derive(Debug, Default)]
     pub struct ChangeReport {
         /// Warnings about settings that are valid, but probably unintended.
         pub hints: Vec<String> => "hints",
@@ -191,7 +162,6 @@ impl Deployment {
                 paused: view.is_paused,
                 apps,
             },
-            steps: Vec::new(),
         };
         deployment.bound();
         deployment
@@ -216,23 +186,6 @@ impl Deployment {
             .iter()
             .flat_map(|app| &app.progress.rollout);
         rollouts.any(|rollout| rollout.phase == phase)
-    }
-
-    /// Names the deployment for use in a sentence, such as `the deployment of /shop/web`.
-    pub(crate) fn subject(&self) -> String {
-        match &self.apps[..] {
-            [app] => format!("the deployment of {app}"),
-            apps => format!("the deployment of {} apps", apps.len()),
-        }
-    }
-
-    /// The deployment's apps, except those that it removes.
-    pub(crate) fn remaining(&self) -> impl Iterator<Item = String> {
-        let actions = self.steps.iter().flat_map(|step| &step.actions);
-        let removals = actions.filter(|one| one.action == "StopApplication");
-        let removed: BTreeSet<&String> = removals.map(|one| &one.app).collect();
-        let apps = self.apps.iter();
-        apps.filter(move |app| !removed.contains(app)).cloned()
     }
 
     /// Limits the lists of apps. Those that wait for a reason come first.

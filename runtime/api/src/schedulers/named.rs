@@ -56,8 +56,7 @@ report! {
 
 report! {
     /// A named volume that a change adds to its group, changes or removes.
-    #[derive(Clone, Debug, Default, Deserialize)]
-    #[serde(default)]
+    #[derive(Clone, Debug, Default)]
     pub struct ChangedVolume {
         pub name: String => "name",
         /// `add`, `change` or `remove`.
@@ -69,8 +68,7 @@ report! {
 
 report! {
     /// Data that its apps no longer use after a change.
-    #[derive(Clone, Debug, Default, Deserialize)]
-    #[serde(default)]
+    #[derive(Clone, Debug, Default)]
     pub struct LeftBehind {
         /// The name of a named volume, or the app whose own volumes these are.
         pub owner: String => "owner",
@@ -87,8 +85,7 @@ report! {
 
 report! {
     /// A named volume, or the volumes of one instance.
-    #[derive(Clone, Debug, Default, Deserialize)]
-    #[serde(default)]
+    #[derive(Clone, Debug, Default)]
     pub struct LeftCopy {
         pub id: String => "id",
         pub host: String => "host",
@@ -97,8 +94,7 @@ report! {
 
 report! {
     /// A volume without data that a change defines or mounts.
-    #[derive(Clone, Debug, Default, Deserialize)]
-    #[serde(default)]
+    #[derive(Clone, Debug, Default)]
     pub struct StartsEmpty {
         /// The name of a named volume, or the app whose own volumes these are.
         pub owner: String => "owner",

@@ -32,12 +32,3 @@ impl Container {
 pub(crate) fn is_pod(definition: &Value) -> bool {
     Kind::in_marathon(definition) == Kind::Pod
 }
-
-/// Returns the JSON pointer to the instance count in `definition`, which differs between pods and
-/// apps.
-pub(crate) fn instances_at(definition: &Value) -> &'static str {
-    match is_pod(definition) {
-        true => "/scaling/instances",
-        false => "/instances",
-    }
-}

@@ -1,8 +1,8 @@
 //! Declares what the schedulers report beyond Marathon's and Chronos' formats.
 //!
 //! One type has two JSON forms. A scheduler writes it with [`Report::write`], under the keys that
-//! follow `=>`. `/tepui/v1` and the commands write it with serde, under the names of its fields.
-//! Serde reads both forms. A new field needs a default, because an older scheduler omits it.
+//! follow `=>`, in Marathon's and Chronos' APIs. Tepui never reads that form. Everywhere else,
+//! serde writes and reads it under the names of its fields.
 
 use crate::time::Moment;
 use serde_json::Value;
@@ -128,7 +128,6 @@ macro_rules! report {
         $(#[$attribute])*
         pub struct $name {$(
             $(#[$field_attribute])*
-            $(#[serde(alias = $key)])*
             pub $field: $type,
         )+}
 

@@ -68,7 +68,7 @@ pub fn of_volumes(
     to: &mut Connection<'_>,
     names: &[&str],
     range: Option<Range>,
-) -> Result<Vec<Option<AppUsage>>, Stop> {
+) -> Result<Vec<AppUsage>, Stop> {
     if names.is_empty() {
         return Ok(Vec::new());
     }
@@ -78,7 +78,7 @@ pub fn of_volumes(
     })?;
     all.truncate(names.len());
     all.iter_mut().for_each(bound);
-    Ok(all.into_iter().map(Some).collect())
+    Ok(all)
 }
 
 /// Limits every list, string and number, because a scheduler's response is untrusted.

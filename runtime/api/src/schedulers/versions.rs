@@ -1,11 +1,9 @@
 //! Names the versions of an app and summarizes what each one changed, so that an operator can
 //! choose one to roll back to.
 
-use super::{AppDetail, Connection, Stop, absolute};
-use crate::answer::Refusal;
+use super::AppDetail;
 use crate::change::differences::{below, different_keys};
 use crate::time::Moment;
-use serde::Deserialize;
 use serde_json::Value;
 
 /// The maximum number of changed settings listed for one version.
@@ -31,34 +29,6 @@ pub fn short_version(version: &str) -> String {
 pub fn is_short_version(text: &str) -> bool {
     text.strip_prefix('v')
         .is_some_and(|digits| digits.len() == 6 && digits.bytes().all(|b| b.is_ascii_hexdigit()))
-}
-
-/// Looks up the version of the app `id` that has the short name `short`.
-pub(crate) fn find_version(to: &mut Connection<'_>, id: &str, short: &str) -> Result<String, Stop> {
-    #[derive(Deserialize)]
-    struct Listed {
-        versions: Vec<String>,
-    }
-    let path = super::apps::path("apps", id);
-    let listed: Listed = to.get(format!("{path}/versions?embed=tepui"))?;
-    Ok(only_version(&absolute(id), short, listed.versions)?)
-}
-
-fn only_version(id: &str, short: &str, mut versions: Vec<String>) -> Result<String, Refusal> {
-    versions.retain(|version| {
-        !is_short_version(version) && short_version(version).eq_ignore_ascii_case(short)
-    });
-    match &versions[..] {
-        [only] => Ok(only.clone()),
-        [] => Err(Refusal::NotFound(
-            format!("{id} has no version {short}."),
-            String::from("The app's page and `tepui apps ID` list its versions."),
-        )),
-        [first, second, ..] => Err(Refusal::Invalid(format!(
-            "Several versions of {id} are named {short}. Use a full version, such as {first} or \
-             {second}."
-        ))),
-    }
 }
 
 /// Summarizes the changes, as in `image shop:v2 to shop:v3, instances from 2 to 3, labels`. Other
@@ -102,23 +72,15 @@ impl AppDetail {
 
 #[cfg(test)]
 mod tests {
-    use super::{Refusal, is_short_version, only_version, short_version};
+    use super::{is_short_version, short_version};
     use serde_json::json;
 
     #[test]
-    fn a_short_name_is_stable_and_selects_one_version() {
+    fn a_short_name_is_stable() {
         let versions = ["2026-12-17T14:05:33.123Z", "2026-12-17T14:05:33.124Z"];
         let names = versions.map(short_version);
         assert_eq!(names, ["v17a8fb", "vb5e075"]);
         assert!(is_short_version(&names[0]) && !is_short_version(versions[0]));
-        let find = |name, all: &[&str]| {
-            only_version("/web", name, all.iter().map(|&one| one.into()).collect())
-        };
-        assert_eq!(find(&names[1], &versions).unwrap(), versions[1]);
-        let unknown = find(&names[1], &versions[..1]);
-        assert!(matches!(unknown, Err(Refusal::NotFound(..))));
-        let ambiguous = find(&names[0], &[versions[0]; 2]);
-        assert!(matches!(ambiguous, Err(Refusal::Invalid(_))));
     }
 
     #[test]

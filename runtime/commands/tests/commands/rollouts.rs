@@ -10,8 +10,8 @@ use tepui_api::schedulers::{Call, Reply};
 /// Responds as a scheduler on which every deployment of `/shop/web` fails with `outcome`.
 fn ended(call: &Call, outcome: &str, successor: &str) -> Reply {
     let failed_deployment = json!({
-        "deploymentId": "d-2", "outcome": outcome, "reason": "no progress", "isCurrent": true,
-        "revertedTo": (outcome == "reverted").then_some("V1"), "successorId": successor,
+        "deployment_id": "d-2", "outcome": outcome, "reason": "no progress", "is_current": true,
+        "reverted_to": (outcome == "reverted").then_some("V1"), "successor_id": successor,
     });
     let status = r#""status":"running""#;
     edited(
@@ -56,8 +56,8 @@ fn the_exit_code_is_the_outcome() {
 #[test]
 fn only_canaries_that_need_a_command_end_the_wait() {
     fn held(call: &Call, seconds: &str) -> Reply {
-        let rollout = format!(r#"{{"phase":"awaitingPromotion","promotesInSeconds":{seconds}}}"#);
-        let step = r#""instances":4,"serving":1"#;
+        let rollout = format!(r#"{{"phase":"awaitingPromotion","promotes_in_seconds":{seconds}}}"#);
+        let step = r#""instances":4,"every_agent":false,"serving":1"#;
         edited(call, step, &format!(r#"{step},"rollout":{rollout}"#))
     }
     let by_command: fn(&Call) -> Reply = |call| held(call, "null");

@@ -3,7 +3,7 @@
 use crate::world::{Place, Ran};
 use serde_json::{Value, json};
 use tepui_api::sample::{self, Size};
-use tepui_api::schedulers::{Call, Reply};
+use tepui_api::schedulers::{Call, ListApps, Reply, RoutingAlert, RoutingAlertKind};
 
 const NO_CERTIFICATE: &str = "shop.example has no certificate yet: its DNS record points to \
                               192.0.2.7, where no load balancer answers.";
@@ -11,32 +11,46 @@ const NO_CERTIFICATE: &str = "shop.example has no certificate yet: its DNS recor
 /// Responds as a scheduler whose app `/shop/web` is on the cluster network and has `publish`.
 pub fn published(call: &Call) -> Reply {
     let mut reply = sample::reply(call);
-    let mut body: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
-    let (path, _) = call.path.split_once('?').unwrap_or((&call.path, ""));
-    match (call.method, path) {
-        ("GET", "/v2/balancers") => body = json!({ "balancers": [{ "name": "edge-1/a" }] }),
-        ("GET", "/v2/domains") => {
-            let site = json!({ "address": "shop.example", "app": "/shop/web", "served": true });
-            body = json!({ "domains": [site] });
+    sample::edit(call, &mut reply, |asked: ListApps, listed| {
+        let alert = |kind, app: Option<&str>, text: &str| RoutingAlert {
+            kind,
+            app: app.map(String::from),
+            balancer: None,
+            text: text.into(),
+            critical: false,
+        };
+        listed.balancers = asked.extras.balancers.then_some(1);
+        listed.report.routing_alerts = Some(vec![
+            alert(
+                RoutingAlertKind::Network,
+                None,
+                "The host edge-1 does not respond.",
+            ),
+            alert(
+                RoutingAlertKind::Route,
+                Some("/blog"),
+                "blog.example is not served.",
+            ),
+            alert(
+                RoutingAlertKind::Certificate,
+                Some("/shop/web"),
+                NO_CERTIFICATE,
+            ),
+        ]);
+    });
+    sample::edit_app(call, &mut reply, |asked, view| {
+        if asked.id != "/shop/web" {
+            return;
         }
-        ("GET", "/v2/apps") => {
-            body["tepui"]["routingAlerts"] = json!([
-                { "kind": "network", "app": null, "text": "The host edge-1 does not respond." },
-                { "kind": "route", "app": "/blog", "text": "blog.example is not served." },
-                { "kind": "certificate", "app": "/shop/web", "text": NO_CERTIFICATE },
-            ]);
+        view.definition["networks"] = json!([{ "mode": "container" }]);
+        view.definition["publish"] = json!([{ "domain": "shop.example" }]);
+        view.network_name = Some(String::from("web.shop"));
+        view.app.progress.why = Some(NO_CERTIFICATE.into());
+        view.app.progress.not_reachable = Some(NO_CERTIFICATE.into());
+        if asked.is_complete {
+            view.urls = vec![String::from("http://shop.example")];
         }
-        ("GET", "/v2/apps/shop/web") => {
-            let app = &mut body["app"];
-            app["networks"] = json!([{ "mode": "container" }]);
-            app["publish"] = json!([{ "domain": "shop.example" }]);
-            app["tepui"]["why"] = json!(NO_CERTIFICATE);
-            app["tepui"]["notReachable"] = json!(NO_CERTIFICATE);
-        }
-        _ => return reply,
-    }
-    reply.status = 200;
-    reply.body = body.to_string().into_bytes();
+    });
     reply
 }
 

@@ -133,8 +133,8 @@ fn a_scheduler_cannot_control_the_terminal() {
 /// The sample response, except that the previous version never became ready.
 fn with_broken_version(call: &Call, rollback_to: &str) -> Reply {
     let previous = r#""2026-12-09T09:30:00.000Z""#;
-    let history = format!(r#""neverServed":[{previous}],"rollbackTo":{rollback_to}"#);
-    edited(call, &format!(r#""rollbackTo":{previous}"#), &history)
+    let history = format!(r#""never_served":[{previous}],"rollback_to":{rollback_to}"#);
+    edited(call, &format!(r#""rollback_to":{previous}"#), &history)
 }
 
 #[test]

@@ -59,7 +59,6 @@ pub fn reply(asked: &ServerCall) -> Result<Reply, String> {
 fn ok(body: &Value) -> Reply {
     Reply {
         status: 200,
-        total: None,
         body: body.to_string().into_bytes(),
     }
 }

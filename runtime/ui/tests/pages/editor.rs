@@ -58,7 +58,6 @@ fn a_stored_app_with_default_strategies_can_get_a_volume() {
     stored["upgradeStrategy"]["minimumHealthCapacity"] = json!(0.25);
     let reply = |_: &Call| Reply {
         status: 200,
-        total: None,
         body: json!({ "app": stored }).to_string().into_bytes(),
     };
     let request = TestRequest::get("/tepui/v1/define/app?app=/shop/web");

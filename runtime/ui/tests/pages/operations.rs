@@ -119,7 +119,6 @@ fn the_list_names_each_scheduler_that_it_leaves_out() {
         "silent:80" => Err(String::from("refused")),
         "locked:80" => Ok(Reply {
             status: 401,
-            total: None,
             body: Vec::new(),
         }),
         _ => Ok(sample::reply(&asked.call)),

@@ -5,7 +5,7 @@ use crate::schedulers::{encoded, exchange, hidden, ordered, send};
 use crate::{TestRequest, text};
 use serde_json::{Value, json};
 use tepui_api::sample::{self, Size};
-use tepui_api::schedulers::{Call, Reply};
+use tepui_api::schedulers::{Call, FailedDeployment, ListApps};
 
 fn preview(definition: &Value) -> String {
     let body = json!({ "do": "put-app", "definition": definition, "dry_run": true }).to_string();
@@ -135,12 +135,19 @@ fn a_current_failed_deployment_needs_attention() {
         ("failed", false, false),
         ("cancelled", true, false),
     ] {
-        let failed_deployment = json!({ "outcome": outcome, "isCurrent": is_current });
-        let apps =
-            json!([{ "id": "/a", "tepui": { "status": "running", "setback": failed_deployment } }]);
-        let reply = |call: &Call| Reply {
-            body: json!({ "apps": apps }).to_string().into(),
-            ..sample::reply(call)
+        let reply = |call: &Call| {
+            let mut reply = sample::reply(call);
+            sample::edit(call, &mut reply, |_: ListApps, listed| {
+                let app = &mut listed.apps[0];
+                app.id = String::from("/a");
+                app.progress.status = String::from("running");
+                app.progress.failed_deployment = Some(FailedDeployment {
+                    outcome: outcome.into(),
+                    is_current,
+                    ..FailedDeployment::default()
+                });
+            });
+            reply
         };
         let page = text(&exchange(TestRequest::get("/ui/"), &cluster, reply).0);
         assert_eq!(page.contains("The last deployment of /a"), is_named);

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tepui_api::model::{Cluster, Framework};
 use tepui_api::rights::{Caller, Object, Policy, Verb};
 use tepui_api::sample::{self, Size};
-use tepui_api::schedulers::{Call, Reply, instant};
+use tepui_api::schedulers::{Call, ListApps, Reply, instant};
 use tepui_api::time::Moment;
 use tepui_api::{Answer, Given, Need, Response};
 
@@ -143,7 +143,7 @@ fn pages_show_what_the_scheduler_reports() {
 fn hostile_answers_stay_texts() {
     fn spoil(value: &mut Value) {
         match value {
-            Value::String(text) if instant(text).is_none() && !text.ends_with("Application") => {
+            Value::String(text) if instant(text).is_none() => {
                 text.push_str("\"'></textarea><script>alert(1)</script>\u{202e}\0");
             }
             Value::Number(number) if number.is_u64() => *value = json!(u32::MAX),
@@ -176,12 +176,16 @@ fn hostile_answers_stay_texts() {
         let (page, _) = exchange(TestRequest::get(address), &cluster, hostile);
         check(address, &page);
         assert!(!text(&page).contains("<script>alert"), "{address}");
+        // An answer that the master cannot read would pass the checks above.
+        if address.starts_with("/ui/apps") || address == "/ui/deployments" {
+            assert_eq!(page.status, 200, "{address}");
+            assert!(text(&page).contains("alert(1)"), "{address}");
+        }
         for body in ["", "7", "{\"app\":7,\"jobs\":\"private\"}", "<html>private"] {
             let status = 200;
             let body = body.as_bytes();
             let strange = |_: &Call| Reply {
                 status,
-                total: None,
                 body: body.to_vec(),
             };
             let (page, _) = exchange(TestRequest::get(address), &cluster, strange);
@@ -206,7 +210,7 @@ fn the_overview_and_the_search_do_without_schedulers() {
     }
     // If the app scheduler returns an error, the job scheduler's reply must still be read and
     // shown.
-    let locked = |call: &Call| match call.path.starts_with("/v2") {
+    let locked = |call: &Call| match sample::asked::<ListApps>(call).is_some() {
         true => Reply {
             status: 401,
             ..Reply::default()

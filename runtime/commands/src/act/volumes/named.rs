@@ -231,8 +231,8 @@ mod tests {
             json!({ "id": id, "name": name, "named": { "current": current, "apps": apps } })
         };
         let listed = json!({
-            "volumes": [{ "id": "own.1", "appId": "/s/cache" }],
-            "namedVolumes": [
+            "volumes": [{ "id": "own.1", "app_id": "/s/cache" }],
+            "named_volumes": [
                 named("a.1", "/s/cache", true, &["/s/web"]),
                 named("b.1", "/s/db", true, &["/s/db", "/s/web"]),
                 named("b.0", "/s/db", false, &[]),

@@ -139,10 +139,8 @@ pub(super) async fn send_to(
     if matches!(expect, client::Expect::Scheduler) && call.is_unknown_to(status, version) {
         status = STATUS_OUTDATED;
     }
-    let total = head.headers.get("x-total-count");
     Ok(Reply {
         status,
-        total: total.and_then(|total| total.to_str().ok()?.parse().ok()),
         body: body.to_bytes().into(),
     })
 }

@@ -39,7 +39,7 @@ pub(super) fn read_usage(
     let current = volumes.iter().filter(|one| one.current).take(GRAPHS_MAX);
     let names = Vec::from_iter(current.map(|one| one.name.as_str()));
     match usage::of_volumes(to, &names, period.map(|period| period.range)) {
-        Ok(all) => Ok(all.into_iter().flatten().collect()),
+        Ok(all) => Ok(all),
         // The rest of the page is useful without the graphs.
         Err(Stop::Refused(_)) => Ok(Vec::new()),
         Err(stop) => Err(stop),

@@ -233,7 +233,7 @@ async fn show_app(call: &Call, question: ShowApp) -> Result<AppDetail, Error> {
     };
     let mut view = aside(size, build).await?;
     if is_complete && !own.routing.published.is_empty() {
-        view.urls = urls(&all_domains(call).await?, own.id.as_str());
+        view.urls = urls(&domains::all(call).await?, own.id.as_str());
     }
     // An app can have replaced or lost volumes that its definition no longer mentions.
     if is_complete {
@@ -268,7 +268,7 @@ async fn show_notices(call: &Call, question: ShowNotices) -> Result<Notices, Err
 async fn show_group(call: &Call, question: ShowGroup) -> Result<GroupDetail, Error> {
     let id = existing("Group", &question.id)?;
     let prefix = format!("{}/", id.as_str().trim_end_matches('/'));
-    let domains = all_domains(call).await?;
+    let domains = domains::all(call).await?;
     // A removed group can still have unused volumes, so the group itself need not exist.
     let wanted = Wanted {
         filter: Filter::below(&prefix),
@@ -406,15 +406,4 @@ async fn list_secret_uses(call: &Call, _: ListSecretUses) -> Result<SecretUses, 
         page.apps.iter().flat_map(of_app).collect()
     })
     .await
-}
-
-async fn parsed<T: serde::de::DeserializeOwned>(response: Response, key: &str) -> Result<T, Error> {
-    let body = axum::body::to_bytes(response.into_body(), usize::MAX).await;
-    let json: serde_json::Value =
-        serde_json::from_slice(&body.unwrap_or_default()).unwrap_or_default();
-    T::deserialize(json.get(key).unwrap_or(&json)).map_err(|why| Error::malformed(why.to_string()))
-}
-
-async fn all_domains(call: &Call) -> Result<Vec<Published>, Error> {
-    parsed(domains::list(call).await?, "domains").await
 }
