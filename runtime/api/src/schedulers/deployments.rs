@@ -99,29 +99,6 @@ impl StepProgress<'_> {
     }
 }
 
-report! {
-    /// The key `tepui` of the response to a change of apps, and the response to a check of a job.
-    #[derive(Debug, Default)]
-    pub struct ChangeReport {
-        /// Warnings about settings that are valid, but probably unintended.
-        pub hints: Vec<String> => "hints",
-        /// For a dry run: always `0.4`. Without it, release 0.4.0 previews with other rules.
-        pub defaults: Option<String> => "defaults" if some,
-        /// Whether the deployment begins paused.
-        pub paused: bool => "paused" if set,
-        pub unchanged: bool => "unchanged" if set,
-        /// The steps that the deployment runs.
-        pub runs: Vec<String> => "runs" if any,
-        /// The named volumes whose definitions change. They have no steps in the deployment.
-        pub volumes: Vec<super::named::ChangedVolume> => "volumes" if any,
-        pub left_behind: Vec<super::named::LeftBehind> => "leftBehind" if any,
-        pub starts_empty: Vec<super::named::StartsEmpty> => "startsEmpty" if any,
-        /// Only for a pod, whose response is its definition.
-        pub version: Option<String> => "version" if some,
-        pub deployment_id: Option<String> => "deploymentId" if some,
-    }
-}
-
 impl StepApp {
     /// Formats the app's number of ready instances, such as `2 of 3 ready`. See [`App::summary`].
     #[must_use]

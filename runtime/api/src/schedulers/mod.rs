@@ -44,9 +44,7 @@ pub use apps::{
 pub use calendar::{Calendar, CalendarRow, SLOTS};
 pub use connection::{Api, Call, Calls, Connection, Reply, Scheduler};
 pub use definitions::ListedDefinition;
-pub use deployments::{
-    ChangeReport, Deployment, ListDeployments, ListedDeployments, Step, StepApp,
-};
+pub use deployments::{Deployment, ListDeployments, ListedDeployments, Step, StepApp};
 pub use graph::Graph;
 pub use group::{GroupDetail, Member, ShowGroup};
 pub use held::HeldWork;

@@ -1,4 +1,4 @@
-//! What the scheduler of apps reports about named volumes, and about a change's effects on data.
+//! What the scheduler of apps reports about named volumes.
 
 use super::report::report;
 use serde::{Deserialize, Serialize};
@@ -51,59 +51,5 @@ report! {
         pub framework_id: String => "frameworkId",
         pub task_id: String => "taskId",
         pub read_only: bool => "readOnly",
-    }
-}
-
-report! {
-    /// A named volume that a change adds to its group, changes or removes.
-    #[derive(Clone, Debug, Default)]
-    pub struct ChangedVolume {
-        pub name: String => "name",
-        /// `add`, `change` or `remove`.
-        pub action: String => "action",
-        pub size_mib: Option<u64> => "sizeMiB",
-        pub previous_size_mib: Option<u64> => "previousSizeMiB",
-    }
-}
-
-report! {
-    /// Data that its apps no longer use after a change.
-    #[derive(Clone, Debug, Default)]
-    pub struct LeftBehind {
-        /// The name of a named volume, or the app whose own volumes these are.
-        pub owner: String => "owner",
-        pub named: bool => "named",
-        /// The paths at which the changed apps saw the data.
-        pub paths: Vec<String> => "paths",
-        pub copies: Vec<LeftCopy> => "copies",
-        /// `defined` (it stays in its group), `kept` (until it is wiped), `expires` or `deleted`.
-        pub fate: String => "fate",
-        /// With `expires`: for how long the data is kept.
-        pub keep_seconds: Option<u64> => "keepSeconds" if some,
-    }
-}
-
-report! {
-    /// A named volume, or the volumes of one instance.
-    #[derive(Clone, Debug, Default)]
-    pub struct LeftCopy {
-        pub id: String => "id",
-        pub host: String => "host",
-    }
-}
-
-report! {
-    /// A volume without data that a change defines or mounts.
-    #[derive(Clone, Debug, Default)]
-    pub struct StartsEmpty {
-        /// The name of a named volume, or the app whose own volumes these are.
-        pub owner: String => "owner",
-        pub named: bool => "named",
-        /// The paths at which the changed apps will see it.
-        pub paths: Vec<String> => "paths",
-        /// Whether the change is refused unless the parameter `startEmpty` names the owner.
-        pub needs_order: bool => "needsOrder",
-        /// The owner of the data that this volume seems to replace.
-        pub renamed_from: Option<String> => "renamedFrom",
     }
 }

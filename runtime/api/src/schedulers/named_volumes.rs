@@ -1,8 +1,7 @@
 //! Named volumes, as `/tepui/v1`, the commands and the web UI show them.
 
 use super::storage::{self, Backup};
-use super::volumes::Volumes;
-use super::{Calls, Connection, Scheduler, Stop, absolute};
+use super::{Scheduler, absolute};
 use crate::faults::Fault;
 use crate::faults::notes::VOLUME_UNUSED;
 use crate::query::start;
@@ -186,17 +185,6 @@ pub fn object(name: &str) -> Object {
 #[must_use]
 pub fn page(scheduler: &Scheduler, name: &str) -> String {
     scheduler.link(&["apps"], &[("q", name)])
-}
-
-/// The current copies of the volumes whose names contain `part`. Empty if the scheduler does not
-/// list them, because they only add to another list.
-pub fn matching(to: &mut Connection<'_>, part: &str) -> Result<Vec<NamedVolume>, Calls> {
-    let mut named = match to.query(&storage::ListVolumes::default()) {
-        Err(Stop::Calls(calls)) => return Err(calls),
-        read => Volumes::from(read.unwrap_or_default()).named,
-    };
-    named.retain(|one| one.current && one.name.contains(part));
-    Ok(named)
 }
 
 /// The notes about the volumes that no group defines any more.

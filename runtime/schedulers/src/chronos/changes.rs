@@ -12,7 +12,6 @@ use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
-use tepui_api::schedulers::ChangeReport;
 use tepui_core::access::{Action, Object};
 use tepui_core::ids::TaskId;
 use tepui_core::time::Wall;
@@ -49,11 +48,9 @@ pub async fn answer(
             if post.job.secrets.names().into_iter().all(sees) {
                 check_secrets(api, std::slice::from_ref(&post), &hints).await?;
             }
-            return Ok(write::report(&ChangeReport {
-                hints: hints.list(),
-                defaults: Some(String::from("0.4")),
-                ..ChangeReport::default()
-            }));
+            // Without `defaults`, release 0.4.0 previews with other rules.
+            let checked = json!({ "hints": hints.list(), "defaults": "0.4" });
+            return Ok(write::json(&checked));
         }
         Change::Delete(name) => Intent::Delete {
             name: JobName::new(name)?,

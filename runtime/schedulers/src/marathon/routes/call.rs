@@ -14,7 +14,6 @@ use axum::response::{IntoResponse, Response};
 use serde_json::Value;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use tepui_api::schedulers::{ChangeReport, Report};
 use tepui_core::model::HostServices;
 use tepui_core::time::Now;
 use tepui_formats::marathon;
@@ -154,22 +153,10 @@ impl Call {
                 None => deployment::started(json, plan),
             }
             if self.embeds("tepui") {
-                let mut report = ChangeReport {
-                    hints: self.hints.list(),
-                    paused: changed.is_paused,
-                    unchanged: changed.is_unchanged,
-                    runs: plan.steps_to_run().map(ToString::to_string).collect(),
-                    ..ChangeReport::default()
-                };
-                write::data::add(&mut report, changed);
-                report.defaults = is_dry_run.then(|| String::from("0.4"));
-                // The response for a pod is the pod's definition, which has no field for the
-                // deployment. So add the deployment's id and version here.
-                if !is_dry_run && changed.apps.iter().any(|one| one.app.pod.is_some()) {
-                    report.version = Some(plan.version.to_string());
-                    report.deployment_id = Some(plan.id.as_str().into());
-                }
-                json.object("tepui", |json| report.write(json));
+                json.object("tepui", |json| {
+                    json.put("hints", self.hints.list());
+                    write::data::additions(json, changed, is_dry_run);
+                });
             }
         }));
         self.hints.add_to(&mut response);

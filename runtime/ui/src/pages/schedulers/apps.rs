@@ -14,8 +14,8 @@ use tepui_api::model::{Task, TaskState};
 use tepui_api::rights::{Object, Verb};
 use tepui_api::routes::apps;
 use tepui_api::schedulers::named_volumes;
-use tepui_api::schedulers::storage::Backup;
-use tepui_api::schedulers::volumes::Removal;
+use tepui_api::schedulers::storage::{Backup, ListVolumes};
+use tepui_api::schedulers::volumes::{Removal, Volumes};
 use tepui_api::schedulers::{self, Api, App, AppDetail, Deployment, Rows, StepApp, Wanted};
 use tepui_api::schedulers::{AppPage, Extras};
 use tepui_api::schedulers::{Connection, FailedDeployment, Failure, Instance, short_version};
@@ -344,8 +344,8 @@ pub fn one(context: &Context<'_>) -> Result<Response, Stop> {
         Err(Stop::Refused(missing @ Refusal::NotFound(..))) => {
             // An operation links to its subjects as apps, but they can be named volumes.
             let name = format!("/{}", context.name(0).trim_matches('/'));
-            let found = named_volumes::matching(to, &name).map_err(Stop::Calls)?;
-            if found.iter().all(|one| one.name != name) {
+            let all = Volumes::from(to.query(&ListVolumes::default())?);
+            if !all.named.iter().any(|one| one.current && one.name == name) {
                 return Err(missing.into());
             }
             return Ok(Response::redirect(named_volumes::page(
