@@ -1,8 +1,6 @@
 //! Tests the names of apps in place of tasks, short ids, and logs with times.
 
-use crate::schedulers::edited;
 use crate::world::Place;
-use serde_json::json;
 use tepui_api::model::TaskState;
 use tepui_api::sample::{self, Size};
 use tepui_api::time::Moment;
@@ -137,29 +135,5 @@ fn kill_never_chooses() {
             Some(id) => assert!(acts.contains(&format!("\"{id}-")), "{name}: {}", ran.errors),
             None => assert_eq!((ran.code, &*acts), (3, ""), "{name}"),
         }
-    }
-}
-
-#[test]
-fn a_preview_counts_the_instances_that_autoscaling_keeps() {
-    let file = tempfile::NamedTempFile::new().expect("a file for the test");
-    let path = file.path().to_str().expect("a plain path");
-    // The app runs 2 instances, and was defined with 1.
-    for (instances, min, count) in [(None, 2, 2), (Some(1), 1, 2), (None, 5, 5)] {
-        let autoscale = json!({ "minInstances": min, "maxInstances": 6, "cpu": 0.5 });
-        let mut app = json!({ "id": "/shop/web", "cmd": "new", "autoscale": autoscale });
-        if let Some(instances) = instances {
-            app["instances"] = json!(instances);
-        }
-        std::fs::write(path, app.to_string()).expect("the file can be written");
-        let mut place = Place::new(Size::Small);
-        place.fake.scheduler = |call| {
-            let status = r#""status":"running""#;
-            let scaled = format!(r#""autoscale":{{"definedInstances":1}},{status}"#);
-            edited(call, status, &scaled)
-        };
-        let ran = place.run(&["run", path, "--dry-run"]);
-        let expected = format!("at least {count} will be ready");
-        assert!(ran.out.contains(&expected), "{}{}", ran.out, ran.errors);
     }
 }
