@@ -53,4 +53,4 @@ pub use schedule::{
     Calendar, Schedule, ScheduleError, format_utc, parse_duration, parse_time, zone_rules_version,
 };
 pub use scheduler::{Jobs, Metrics, stored_default_size};
-pub use tepui_queue::{Change as QueueChange, Effect as QueueEffect};
+pub use tepui_queue::Change as QueueChange;

@@ -10,27 +10,24 @@ use crate::schedulers::queue::{
 use crate::schedulers::{Call, Reply};
 use crate::time::{HOUR, MINUTE, Moment};
 use serde_json::json;
+use tepui_jobs::QueueChange;
 
 pub(super) fn reply(call: &Call) -> Option<Reply> {
     answer(call, |_: ListSubmissions| Some(list()))
         .or_else(|| answer(call, |asked: ShowSubmission| find(asked.id)))
 }
 
-/// The plan of a cancellation or a retry.
+/// The plan of a cancellation. A retry is refused.
 pub(super) fn part(change: &Change) -> Result<Part, Reply> {
     let found = change.name().parse().ok().and_then(find);
     let row = found.ok_or_else(|| refused(404, "It does not exist"))?.row;
     let effect = match change {
-        Change::RetrySubmission { .. } if row.counts.failed == 0 => {
-            return Err(refused(400, "No member has failed"));
-        }
-        Change::RetrySubmission { .. } => Effect::Retry {
-            members: row.counts.failed,
-        },
-        _ => Effect::Cancel {
+        Change::RetrySubmission { .. } => return Err(refused(400, "No member has failed")),
+        _ => Effect::Queue(QueueChange::Cancel {
+            id: row.id,
             running: row.counts.running,
             waiting: row.counts.waiting,
-        },
+        }),
     };
     let subject = Subject {
         name: row.name,

@@ -9,6 +9,7 @@ use crate::schedulers::protocol::Order;
 use crate::schedulers::{Connection, counted};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use tepui_jobs::QueueChange;
 
 /// The maximum number of children that a preview names.
 const CHILDREN_MAX: usize = 50;
@@ -61,20 +62,8 @@ pub enum Effect {
         runs: usize,
     },
     Submit(Work),
-    /// This submission has the same key.
-    Repeat {
-        id: u64,
-    },
-    Cancel {
-        running: u32,
-        waiting: u32,
-    },
-    Retry {
-        members: u32,
-    },
-    ReleaseMembers {
-        members: u32,
-    },
+    /// The change of an existing submission.
+    Queue(QueueChange),
 }
 
 /// The size of a new submission. The amounts are those of one task.
@@ -184,17 +173,18 @@ fn of_part(change: &Change, part: &Part, to: &Connection<'_>) -> Planned {
             planned.only_adds = true;
             warn_of_few_agents(&mut planned, change.name(), work, to);
         }
-        Effect::Run { .. } | Effect::Repeat { .. } | Effect::Retry { .. } => {
+        Effect::Run { .. }
+        | Effect::Queue(QueueChange::Repeat { .. } | QueueChange::Retry { .. }) => {
             planned.only_adds = true;
         }
         Effect::Kill { runs } => planned.preview.ends = *runs,
         Effect::Delete { .. } => planned.preview.typed = Some(change.name().to_string()),
-        Effect::Cancel { running, .. } => {
+        Effect::Queue(QueueChange::Cancel { running, .. }) => {
             // The form's other button is named "Cancel".
             planned.preview.button = String::from("Cancel the submission");
             planned.preview.ends = *running as usize;
         }
-        Effect::SetDisabled { .. } | Effect::Release {} | Effect::ReleaseMembers { .. } => {}
+        Effect::SetDisabled { .. } | Effect::Release {} | Effect::Queue(_) => {}
     }
     planned
 }
@@ -250,10 +240,12 @@ fn sentences(change: &Change, part: &Part) -> Vec<String> {
                 _ => format!("Adds {members} on {hosts} hosts to the queue."),
             });
         }
-        Effect::Repeat { id } => {
+        Effect::Queue(QueueChange::Repeat { id }) => {
             all.push(format!("Submission {id} has its key, so nothing is added."));
         }
-        Effect::Cancel { running, waiting } => {
+        Effect::Queue(QueueChange::Cancel {
+            running, waiting, ..
+        }) => {
             if *running > 0 {
                 all.push(format!("Kills {}.", counted(*running, "running member")));
             }
@@ -265,11 +257,18 @@ fn sentences(change: &Change, part: &Part) -> Vec<String> {
                 all.push("It has finished, so nothing changes.".into());
             }
         }
-        Effect::Retry { members } => {
-            let members = counted(*members, "failed or cancelled member");
+        Effect::Queue(QueueChange::Retry {
+            failed, cancelled, ..
+        }) => {
+            let members = counted(
+                failed.saturating_add(*cancelled),
+                "failed or cancelled member",
+            );
             all.push(format!("Queues {members} again."));
         }
-        Effect::ReleaseMembers { members } => all.push(format!(
+        // A new submission has its own effect, and no order deletes one.
+        Effect::Queue(QueueChange::Submit { .. } | QueueChange::Forget { .. }) => {}
+        Effect::Queue(QueueChange::Release { members, .. }) => all.push(format!(
             "Starts {}, which may have run since the backup.",
             counted(*members, "held member")
         )),

@@ -15,7 +15,6 @@ use tepui_api::schedulers::queue::Address;
 use tepui_api::schedulers::{self, jobs};
 use tepui_jobs::{
     Calendar, Definition, Error, Intent, Job, JobName, Orphans, Prerequisites, QueueChange,
-    QueueEffect,
 };
 use tepui_queue::{Request as ToQueue, SubmissionId};
 use tepui_workload::{Basis, RequestKey};
@@ -266,51 +265,36 @@ fn part(
         Planned::Run { children, .. } => Effect::Run {
             children: children.iter().map(JobName::to_string).collect(),
         },
+        Planned::Kill { runs, .. } if runs.is_empty() => return Err(pointless(change)),
         Planned::Kill { runs, .. } => Effect::Kill { runs: runs.len() },
         Planned::Release { .. } => Effect::Release {},
         Planned::Delete { runs, .. } => Effect::Delete { runs: runs.len() },
         Planned::Queue(effect) => {
-            let work = defined.map(|one| one.work).unwrap_or_default();
-            of_submission(effect, work, &mut subject)
+            subject.name = effect.name;
+            match effect.change {
+                QueueChange::Submit { .. } => Effect::Submit(defined.expect("it was read").work),
+                QueueChange::Retry {
+                    failed: 0,
+                    cancelled: 0,
+                    ..
+                } => return Err(pointless(change)),
+                QueueChange::Repeat { id }
+                | QueueChange::Cancel { id, .. }
+                | QueueChange::Retry { id, .. }
+                | QueueChange::Release { id, .. }
+                | QueueChange::Forget { id } => {
+                    subject.submission = Some((id, effect.owner));
+                    Effect::Queue(effect.change)
+                }
+            }
         }
         Planned::Record { .. } => unreachable!("no order records a result"),
     };
-    if matches!(
-        effect,
-        Effect::Kill { runs: 0 } | Effect::Retry { members: 0 }
-    ) {
-        return Err(pointless(change));
-    }
     Ok(Part {
         subject,
         effect,
         hints: defined.map(|one| one.hints.list()).unwrap_or_default(),
     })
-}
-
-fn of_submission(effect: QueueEffect, work: Work, subject: &mut Subject) -> Effect {
-    subject.name = effect.name;
-    let (id, masked) = match effect.change {
-        QueueChange::Submit { .. } => return Effect::Submit(work),
-        QueueChange::Repeat { id } => (id, Effect::Repeat { id }),
-        QueueChange::Cancel {
-            id,
-            running,
-            waiting,
-        } => (id, Effect::Cancel { running, waiting }),
-        QueueChange::Retry {
-            id,
-            failed,
-            cancelled,
-        } => {
-            let members = failed + cancelled;
-            (id, Effect::Retry { members })
-        }
-        QueueChange::Release { id, members } => (id, Effect::ReleaseMembers { members }),
-        QueueChange::Forget { .. } => unreachable!("no order deletes a submission"),
-    };
-    subject.submission = Some((id, effect.owner));
-    masked
 }
 
 /// `written` is the user's text of the new definition.
