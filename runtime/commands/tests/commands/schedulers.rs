@@ -52,7 +52,6 @@ const SUBMIT: [&str; 5] = ["queue", "submit", "--name=report", "--", "true"];
 #[test]
 fn a_submission_that_begins_during_a_change_of_leader_is_sent_once() {
     let mut place = Place::new(Size::Empty);
-    place.fake.scheduler = |call| edited(call, "{", r#"{"id":7,"repeated":false,"#);
     place.fake.on_sleep = Some(|fake, times| {
         if times == 2 {
             fake.cluster = sample::cluster(Size::Small);
@@ -60,7 +59,7 @@ fn a_submission_that_begins_during_a_change_of_leader_is_sent_once() {
         }
     });
     let ran = place.run(&SUBMIT);
-    assert_eq!((ran.code, &*ran.out), (0, "7\n"), "{}", ran.errors);
+    assert_eq!((ran.code, &*ran.out), (0, "3\n"), "{}", ran.errors);
     assert_eq!((place.fake.unanswered, place.fake.acts.len()), (0, 1));
 }
 
