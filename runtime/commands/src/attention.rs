@@ -7,6 +7,7 @@ use crate::session::{Session, encoded};
 use crate::text::{command, counted};
 use crate::things::volumes;
 use std::time::Duration;
+use tepui_api::error::ErrorCode;
 use tepui_api::faults::notes::{OFFERS_HOARDED, TASKS_FAILED};
 use tepui_api::faults::scheduled::{self, Coverage, Unread};
 use tepui_api::faults::sharing::OFFERS_HELD;
@@ -36,6 +37,9 @@ pub fn complete(
             // The leader has just answered, so it is waiting for the scheduler.
             code::NO_MASTER if failure.cause.is_none() => {
                 Unread::Failed(String::from("their scheduler does not answer"))
+            }
+            _ if failure.cause == Some(ErrorCode::Unavailable) => {
+                Unread::Unavailable(failure.message)
             }
             _ => Unread::Failed(failure.message),
         })

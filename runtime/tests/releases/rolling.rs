@@ -153,7 +153,7 @@ fn a_rolling_upgrade_and_back_loses_and_restarts_nothing() {
 
     run(&mut nodes, SERVED);
 
-    // The standby instances come first, and must take over without anybody stopping the leaders.
+    // The standby instances come first, and must take over while the old leaders still run.
     let order = [&MASTERS[..], &STANDBYS, &AGENTS, &SCHEDULERS].concat();
     let forth = order.iter().map(|name| (*name, current()));
     let back = order.iter().rev().map(|name| (*name, previous));

@@ -20,6 +20,8 @@ pub enum Unread {
     Denied(String),
     /// Holds the message.
     Failed(String),
+    /// The master cannot use the scheduler for now, as during an upgrade. Holds the message.
+    Unavailable(String),
 }
 
 /// Reads a path below `/tepui/v1/`.
@@ -47,7 +49,7 @@ impl Coverage {
             };
             let mut unread = self.unread.iter();
             unread.any(|(api, why)| {
-                *api == own && (even_if_denied || matches!(why, Unread::Failed(_)))
+                *api == own && (even_if_denied || !matches!(why, Unread::Denied(_)))
             })
         })
     }
@@ -101,15 +103,17 @@ pub fn add(view: &mut Overview, now: Moment, get: Get<'_>) -> Coverage {
         rows.report(view);
     }
     view.faults.sort_by_key(|fault| fault.severity);
-    // A disconnected scheduler is already reported as a problem.
-    if view.faults.iter().all(|fault| fault.id != "framework_away") {
-        for (api, why) in &coverage.unread {
-            if let Unread::Denied(message) | Unread::Failed(message) = why {
-                let text = format!("The {} are left out: {message}", api.things());
-                view.notes
-                    .push(Fault::warning(UNCHECKED, &text, &[api.things()]));
-            }
-        }
+    let is_one_away = view.faults.iter().any(|fault| fault.id == "framework_away");
+    for (api, why) in &coverage.unread {
+        let message = match why {
+            Unread::Unavailable(message) => message,
+            // A disconnected scheduler is already reported as a problem.
+            Unread::Denied(message) | Unread::Failed(message) if !is_one_away => message,
+            _ => continue,
+        };
+        let text = format!("The {} are left out: {message}", api.things());
+        view.notes
+            .push(Fault::warning(UNCHECKED, &text, &[api.things()]));
     }
     coverage
 }

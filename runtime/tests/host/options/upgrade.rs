@@ -55,6 +55,31 @@ fn report(out: &Path, task_id: &str) -> BTreeMap<String, String> {
         .collect()
 }
 
+fn until_served(cluster: &Cluster) {
+    until("an upgraded scheduler leads", || {
+        cluster.run(0, &["apps"]).status.success().then_some(())
+    });
+}
+
+/// Starts an upgraded scheduler instance, as the master asks. The old leader keeps running.
+fn take_over(cluster: &Cluster) -> Node {
+    until("the master asks for an upgraded scheduler", || {
+        let errors = String::from_utf8(cluster.run(0, &["apps"]).stderr).unwrap();
+        errors.contains("Upgrade an instance of").then_some(())
+    });
+    let status = cluster.says(0, &["status"]);
+    assert!(status.contains("runs an earlier release"), "{status}");
+    let address = free_address();
+    let mut standby = tepui();
+    standby.args(["service", "--mesos_role=services", "--task_min_uptime=0"]);
+    let (_, port) = address.split_once(':').unwrap();
+    standby.args([&cluster.master_flag(), &format!("--http_port={port}")]);
+    let mut standby = Node::new(standby, &address, &cluster.path("standby"));
+    standby.start();
+    until_served(cluster);
+    standby
+}
+
 #[test]
 #[ignore = "needs the binary of release 0.4.0"]
 fn apps_keep_running_and_restart_with_their_data_and_environment() {
@@ -129,26 +154,7 @@ fn apps_keep_running_and_restart_with_their_data_and_environment() {
 
     upgrade(&mut cluster.masters[0]);
     cluster.until_agents();
-    until("the master asks for an upgraded scheduler", || {
-        let errors = String::from_utf8(cluster.run(0, &["apps"]).stderr).unwrap();
-        errors.contains("Upgrade an instance of").then_some(())
-    });
-    let status = cluster.says(0, &["status"]);
-    assert!(status.contains("runs an earlier release"), "{status}");
-    // The old instance keeps running, and forwards requests once the new one has taken over.
-    let address = free_address();
-    let mut standby = tepui();
-    standby.args(["service", "--mesos_role=services", "--task_min_uptime=0"]);
-    let (_, port) = address.split_once(':').unwrap();
-    standby.args([&cluster.master_flag(), &format!("--http_port={port}")]);
-    let mut standby = Node::new(standby, &address, &cluster.path("standby"));
-    standby.start();
-    let until_served = |cluster: &Cluster| {
-        until("an upgraded scheduler leads", || {
-            cluster.run(0, &["apps"]).status.success().then_some(())
-        });
-    };
-    until_served(&cluster);
+    let _standby = take_over(&cluster);
     upgrade(&mut cluster.agents[0]);
     cluster.until_agents();
     upgrade(&mut service);

@@ -91,7 +91,7 @@ pub async fn plan(call: &Call, pending: &Pending) -> Result<Plan, Error> {
     Ok(plan.await??)
 }
 
-/// Applies a change that nobody has previewed.
+/// Applies a change without a preview.
 pub async fn apply_now(call: &Call, pending: impl Into<Pending>) -> Result<(), Error> {
     apply(call, pending.into(), None, None).await.map(drop)
 }
