@@ -5,7 +5,8 @@ use crate::schedulers::{encoded, exchange, hidden, ordered, send};
 use crate::{TestRequest, text};
 use serde_json::{Value, json};
 use tepui_api::sample::{self, Size};
-use tepui_api::schedulers::{Call, FailedDeployment, ListApps};
+use tepui_api::schedulers::storage::{Backup, ListBackups};
+use tepui_api::schedulers::{Call, FailedDeployment, ListApps, Reply};
 
 fn preview(definition: &Value) -> String {
     let body = json!({ "do": "put-app", "definition": definition, "dry_run": true }).to_string();
@@ -60,6 +61,18 @@ fn a_preview_compares_a_rollout_in_either_spelling() {
     );
 }
 
+/// A scheduler that has a backup of /shop/db.
+fn with_backup(call: &Call) -> Reply {
+    let mut reply = sample::reply(call);
+    sample::edit(call, &mut reply, |_: ListBackups, all| {
+        all.backups.push(Backup {
+            app_id: "/shop/db".into(),
+            ..Backup::default()
+        });
+    });
+    reply
+}
+
 #[test]
 fn a_volume_is_moved_or_restored_as_previewed_and_only_once() {
     let app = text(&send(TestRequest::get("/ui/apps/shop%2Fdb")).0);
@@ -72,7 +85,7 @@ fn a_volume_is_moved_or_restored_as_previewed_and_only_once() {
     ] {
         let button = format!("/ui/change?do={act}-volume&app=%2Fshop%2Fdb&volume=v-1&step=choose");
         assert!(app.contains(&button.replace('&', "&amp;")), "{app}");
-        let choice = send(TestRequest::get(&button)).0;
+        let choice = exchange(TestRequest::get(&button), &cluster, with_backup).0;
         crate::crawl::check(&button, &choice);
         assert_eq!(text(&choice).contains("db FILE"), act == "restore");
         let form = hidden(&choice) + &fields;
