@@ -151,7 +151,7 @@ fn check(
                     new_base = current.to_string();
                 }
                 Err(Stop::Refused(Refusal::NotFound(..))) => notices.push(String::from(
-                    "Warning: somebody else has removed it since you opened the form. This \
+                    "Warning: another user has removed it since you opened the form. This \
                      creates it again.",
                 )),
                 Err(stop) => return Err(stop),

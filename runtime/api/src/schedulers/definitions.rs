@@ -75,7 +75,9 @@ pub(crate) fn definition_at(
         version: version.into(),
     };
     let refusal = match to.query(&question) {
-        Ok(keys) => return Ok(Value::Object(keys)),
+        Ok(keys) if keys.contains_key("id") => return Ok(Value::Object(keys)),
+        // A framework can report the address of any server, whose answer must not be shown.
+        Ok(_) => super::connection::unreadable(),
         Err(Stop::Refused(Refusal::NotFound(..))) if version.is_empty() => unknown(id),
         Err(Stop::Refused(Refusal::NotFound(text, _))) => {
             let next = "The app's page and `tepui apps ID` list its versions.";

@@ -17,7 +17,7 @@ const APPLY: &str = "/tepui/v1/apply";
 enum Fault {
     /// The scheduler gets it, but the master gets no answer.
     LostAnswer,
-    /// Somebody else scales `/web` to 5 just before.
+    /// Another user scales `/web` to 5 just before.
     Overtaken,
 }
 

@@ -101,7 +101,7 @@ fn a_double_click_or_a_reload_has_one_effect() {
 }
 
 #[test]
-fn an_edit_keeps_what_somebody_else_has_changed_meanwhile() {
+fn an_edit_keeps_what_another_user_has_changed_meanwhile() {
     let cluster = SecureCluster::start(&[]);
     let mut app = json!({ "id": "/web", "cmd": "x", "cpus": 640, "mem": 32, "instances": 0 });
     put(&cluster, "put-app", &app);
@@ -111,7 +111,7 @@ fn an_edit_keeps_what_somebody_else_has_changed_meanwhile() {
     put(&cluster, "put-app", &app);
     let review = submit(&cluster, editor, &edit).expect(200);
     let text = review.text();
-    assert!(text.contains("else has changed env.THEIRS"), "{text}");
+    assert!(text.contains("user has changed env.THEIRS"), "{text}");
 
     // Another change arrives between the preview and its confirmation.
     cluster.says(&["scale", "/web", "3", "--yes", "--force", "--no-wait"]);

@@ -5,7 +5,7 @@ use crate::schedulers::{encoded, exchange, hidden, send};
 use serde_json::{Value, json};
 use tepui_api::FormKey;
 use tepui_api::sample::{self, Size};
-use tepui_api::schedulers::{Call, Reply};
+use tepui_api::schedulers::Call;
 
 /// The editor's state after `text` was entered into the empty field `name`.
 fn edit(definition: &str, name: &str, text: &str) -> Value {
@@ -56,10 +56,9 @@ fn a_stored_app_with_default_strategies_can_get_a_volume() {
     let plain = json!({ "id": "/shop/web", "cmd": "x" });
     let mut stored = tepui_formats::write_app(&tepui_formats::apps(&plain).unwrap()[0]);
     stored["upgradeStrategy"]["minimumHealthCapacity"] = json!(0.25);
-    let reply = |_: &Call| Reply {
-        status: 200,
-        body: json!({ "app": stored }).to_string().into_bytes(),
-    };
+    let keys = stored.as_object_mut().unwrap();
+    keys.retain(|key, _| !tepui_documents::REDUNDANT_APP_KEYS.contains(&key.as_str()));
+    let reply = |_: &Call| sample::ok(&stored);
     let request = TestRequest::get("/tepui/v1/define/app?app=/shop/web");
     let (answer, _) = exchange(request, &sample::cluster(Size::Well), reply);
     let editor: Value = serde_json::from_slice(&answer.body).unwrap();

@@ -351,7 +351,7 @@ fn the_editor_merges_the_fields_that_changed_into_the_json() {
     let wanted = json!({
         "id": "/shop/web", "cpus": 4, "env": { "A": "1\u{200d}" }, "killSelection": "OLDEST_FIRST",
         "portDefinitions": [{ "port": 2, "name": "b" }], "mem": 64,
-        "image": "nginx",
+        "container": { "type": "MESOS", "docker": { "image": "nginx" } }, "conventions": "inherit",
         "constraints": [["rack", "LIKE", "a:b"], ["hostname", "UNIQUE"]],
     });
     let (review, changes) = send(TestRequest::post(

@@ -28,14 +28,14 @@ impl OthersChanges {
         let mut sentences = Vec::new();
         if !self.replaced.is_empty() {
             sentences.push(format!(
-                "Warning: somebody else has also changed {} since you opened the form. Your value \
+                "Warning: another user has also changed {} since you opened the form. Your value \
                  replaces theirs.",
                 some_of(&self.replaced)
             ));
         }
         if !self.kept.is_empty() {
             sentences.push(format!(
-                "Somebody else has changed {} since you opened the form. That change stays.",
+                "Another user has changed {} since you opened the form. That change stays.",
                 some_of(&self.kept)
             ));
         }
@@ -156,7 +156,7 @@ mod tests {
         let sides = [32, 64, 128].map(|mem| json!({ "mem": mem }));
         let (app, others) = merged(&sides[0], &sides[1], &sides[2]);
         assert_eq!(app, sides[1]);
-        assert!(others.sentences()[0].starts_with("Warning: somebody else has also changed mem"));
+        assert!(others.sentences()[0].starts_with("Warning: another user has also changed mem"));
     }
 
     #[test]
