@@ -63,7 +63,7 @@ pub(crate) struct State {
     pub(crate) revision: Revision,
 }
 
-/// Identifies one definition of a job. A later definition gets another one, also if the job was
+/// Identifies one definition of a job. A later definition gets another one, even if the job was
 /// deleted in between.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Revision {

@@ -345,7 +345,7 @@ report! {
     }
 }
 
-/// Asks for one page of submissions. Empty texts select all.
+/// Asks for one page of submissions. Empty strings select all.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct ListSubmissions {
     /// A part of the name.

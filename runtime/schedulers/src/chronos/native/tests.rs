@@ -310,7 +310,7 @@ fn an_omitted_setting_returns_to_the_schedulers_default() {
 
 #[test]
 fn the_options_of_a_container_are_listed() {
-    let old = json!({ "manual": true, "container": { "type": "DOCKER", "image": "web" } });
+    let old = json!({ "manual": true, "container": { "type": "MESOS", "image": "web" } });
     let mut new = old.clone();
     new["workdir"] = json!("/etc");
     assert_eq!(changes(&old, &new), [r#"Sets workdir to "/etc"."#]);
