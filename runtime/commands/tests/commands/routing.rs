@@ -77,11 +77,3 @@ fn run_warns_of_what_is_not_served_and_still_succeeds() {
     app["labels"] = json!({});
     assert!(!run(&app, "--yes").errors.contains("Warning"));
 }
-
-#[test]
-fn the_preview_names_the_addresses_that_change() {
-    let app = json!({ "id": "/shop/web", "cmd": "./serve", "publish": ["www.shop.example"] });
-    let preview = run(&app, "--dry-run").out;
-    let expected = "  Stops publishing shop.example.\n  Publishes www.shop.example.\n";
-    assert!(preview.contains(expected), "{preview}");
-}

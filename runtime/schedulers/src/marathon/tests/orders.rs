@@ -119,6 +119,20 @@ async fn a_plan_has_the_changed_settings_and_no_secret_value() {
 }
 
 #[tokio::test]
+async fn the_preview_names_the_addresses_that_change() {
+    let api = Api::start();
+    let published = |domain: &str| put("/web", &json!({ "publish": [domain] }));
+    api.settle(published("shop.example")).await;
+    let planned = api.preview(&order(&[published("www.shop.example")])).await;
+    let expected = [
+        "Stops publishing shop.example.",
+        "Publishes www.shop.example.",
+    ];
+    assert_eq!(planned.preview.effects[1..3], expected);
+    assert_eq!(planned.balancers, Some(0));
+}
+
+#[tokio::test]
 async fn a_stale_order_changes_nothing_and_gets_the_new_plan() {
     let api = Api::start();
     api.settle(put("/web", &json!({}))).await;
