@@ -134,9 +134,6 @@ impl Author {
     }
 
     fn audit_named(&self, services: &Services, intent: &Intent) -> Result<(), Error> {
-        if self.caller.is_open() {
-            return Ok(());
-        }
         for change in &intent.changes {
             self.audit_change(services, change)?;
         }

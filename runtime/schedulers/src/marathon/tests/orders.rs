@@ -376,6 +376,15 @@ async fn a_restart_has_a_deadline_but_no_canaries() {
 }
 
 #[tokio::test]
+async fn a_malformed_volume_id_is_not_found_for_any_caller() {
+    let (admin, team) = both(Verb::Run);
+    for api in [admin, team] {
+        let body = json!({ "volumes": ["unknown"] });
+        api.expect(404, "POST /v2/volumes/attach", body).await;
+    }
+}
+
+#[tokio::test]
 async fn a_team_neither_plans_nor_applies_beyond_its_permissions() {
     let (admin, team) = both(Verb::Run);
     let vault = admin.make(put("/bank/vault", &json!({}))).await;
