@@ -60,7 +60,7 @@ const OUTDATED: &str = r#"
 status 503 GET <master-1|master-2|master-3> /tepui/v1/<apps|jobs> => /code="unavailable"
 status 503 POST master-1 /tepui/v1/change {"do": "scale", "app": "/web", "instances": 0}
 status 4 tepui apps
-status 3 tepui check app_short
+status 3 tepui check volume_missing
 "#;
 
 /// The commands that the manual and the recipes run between two hosts.
@@ -128,7 +128,7 @@ fn check_api(nodes: &mut Nodes, upgraded: &[&str]) -> bool {
     run(nodes, WATCHED);
     let has_new_schedulers = STANDBYS.iter().all(|name| upgraded.contains(name));
     if upgraded.is_empty() || has_new_schedulers || !has_previous() {
-        run(nodes, "status 0 tepui check app_short");
+        run(nodes, "status 0 tepui check volume_missing");
         return true;
     }
     if upgraded == MASTERS {
