@@ -197,12 +197,11 @@ fn a_file_is_rehearsed_in_order_and_a_queued_job_may_take_freed_capacity() {
     let orphan = json!({ "name": "child", "command": "true", "parents": ["nobody"] });
     let (code, _, errors) = rehearse(orphan.clone());
     assert!(code == 2 && errors.contains("nobody"), "{errors}");
-    let preview = exits_with(
-        8,
-        &site,
-        &["run", &file(&site, &orphan), "--dry-run", "--must-fit"],
-    );
-    assert!(preview.contains("would refuse it"), "{preview}");
+    let path = file(&site, &orphan);
+    let (code, _, errors) = run(&site, &["run", &path, "--dry-run", "--must-fit"]);
+    assert!(code == 8 && errors.contains("nobody"), "{code}: {errors}");
+    let path = file(&site, &json!([app("/first", 1), orphan]));
+    assert_eq!(exits_with(1, &site, &["run", &path]), "");
 
     assert_eq!(rehearse(app("/old", 7)).0, 0);
     let job = json!({ "name": "large", "command": "sleep 600", "cpus": 5, "epsilon": "PT1H" });

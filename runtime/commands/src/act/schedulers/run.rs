@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use tepui_api::change::{Change, Done};
+use tepui_api::error::ErrorCode;
 use tepui_api::schedulers::{Api, Run};
 use tepui_compose::Scope;
 use tepui_project::{Disk, absolute};
@@ -153,11 +154,29 @@ fn deploy_file(
             _ if changes.len() == 1 => None,
             only => Some(session.shown(only.name())),
         };
+        let consent = common.consent;
+        // After other definitions, a plan assumes that all parents exist. Only its verdict checks.
+        let assumes_parents = !intent.earlier.is_empty() && !consent.dry_run;
         match intent.plan(session, &common) {
-            Ok(proposal) => proposals.push(proposal),
+            Ok(proposal) => {
+                if assumes_parents
+                    && proposal.planned.preview.fits == Some(false)
+                    && let Some(parent) = missing_parent(session, &changes, &common)
+                {
+                    let text = format!("the parent job {parent} does not exist: create it first");
+                    return Err(Failure::new(code::FAILED, session.shown(&text)));
+                }
+                proposals.push(proposal);
+            }
             Err(mut failure) => {
                 if failure.code == code::FAILED {
                     file.locate_mistakes(session, &common.of)?;
+                    if consent.dry_run
+                        && consent.must_fit
+                        && missing_parent(session, &changes, &common).is_some()
+                    {
+                        failure.code = code::DOES_NOT_FIT;
+                    }
                 }
                 if let Some(name) = name {
                     failure.message = format!("{name}: {}", failure.message);
@@ -195,6 +214,25 @@ fn deploy_file(
         unserved::warn(session, &common.of, &changes, has_changed);
     }
     Ok(())
+}
+
+/// A parent of one of the jobs that is neither among them nor stored.
+fn missing_parent(
+    session: &mut Session<'_, '_>,
+    changes: &[Change],
+    common: &Common,
+) -> Option<String> {
+    let jobs = || changes.iter().filter(|one| one.api() == Api::Chronos);
+    let lists = jobs().filter_map(|job| job.definition()?["parents"].as_array());
+    for parent in lists.flatten().filter_map(Value::as_str) {
+        if jobs().all(|job| job.name() != parent)
+            && let Err(failure) = session.get(&common.of.path("jobs", parent))
+            && failure.cause == Some(ErrorCode::NotFound)
+        {
+            return Some(parent.to_owned());
+        }
+    }
+    None
 }
 
 /// Whether a definition after that of `app` has instances to start or to replace.
