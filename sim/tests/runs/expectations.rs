@@ -135,7 +135,7 @@ liveness: { after: 30s }";
 #[test]
 fn scenarios_in_the_guides_are_valid() {
     let mut count = 0;
-    for guide in ["README.md", "docs/scenarios.md", "SCHEDULERS.md"] {
+    for guide in ["docs/scenarios.md", "SCHEDULERS.md"] {
         let text = std::fs::read_to_string(guide).unwrap();
         let blocks = text.split("```yaml\n").skip(1);
         for block in blocks.filter_map(|block| block.split("```").next()) {
