@@ -110,6 +110,14 @@ impl Site {
                 return Some(Order::SetAside(volume.id.clone()));
             }
         }
+        // A forced change keeps the pause of each app whose version it keeps. Apps that share a
+        // deployment pass its pause to each other, so a new build of each does not end it.
+        for shared in seen.deployments.iter().filter(|one| one.apps.len() > 1) {
+            let mut reasons = (shared.apps.iter()).filter_map(|app| leader.why(now, &path(*app)));
+            if reasons.any(|why| why.contains("tepui resume")) {
+                return Some(Order::Steer(shared.id.clone(), Steering::Resume));
+            }
+        }
         if let Some(step) = leader.app(&path(Workload::Migration)) {
             let why = leader.why(now, &step.definition.app.id).unwrap_or_default();
             // A forced change keeps the pause of a due step. The advice can then be on the app that

@@ -16,6 +16,8 @@ use tepui_workload::Agent;
 const RETRY_FIRST: Duration = Duration::from_secs(5);
 /// How long an attempt with a command keeps the other volumes of its agent waiting.
 const COMMAND_OCCUPIES: Duration = Duration::from_secs(10);
+/// How many backup commands of one top-level group run at a time.
+const COMMANDS_MAX: usize = 16;
 const FAILURES_FOR_WARNING: u32 = 3;
 /// A warning may wait this long for a backup to complete, or for a host to offer its disk.
 const WARNING_DELAY: Duration = Duration::from_secs(10);
@@ -65,6 +67,11 @@ enum Rule {
     Forbidden,
     Allowed,
     Required,
+}
+
+/// The top-level group of the volume with this key.
+fn team_of(key: &str) -> Option<&str> {
+    Some(key.split_once('_')?.0)
 }
 
 fn newer_available(lists: &Lists, view: &BackupView) -> usize {
@@ -207,12 +214,19 @@ impl BackupRules {
         }
     }
 
-    fn is_busy(&self, view: &VolumeView, now: Now) -> bool {
-        self.copies.values().any(|one| {
+    /// Whether other attempts keep the volume's from starting.
+    fn is_busy(&self, volume: &Volume, now: Now) -> bool {
+        let view = &volume.view;
+        let is_occupied = self.copies.values().any(|one| {
             let is_recent = now.mono < self.started[&one.label.id] + COMMAND_OCCUPIES;
             let occupies = one.source.id == view.agent_id && (one.command.is_none() || is_recent);
             occupies || one.label.volume == view.key
-        })
+        });
+        let has_command =
+            volume.task.is_some() && (volume.policy.iter()).any(|one| one.command.is_some());
+        let commands = self.copies.values().filter(|one| one.command.is_some());
+        let of_team = commands.filter(|one| team_of(&one.label.volume) == team_of(&view.key));
+        is_occupied || (has_command && of_team.count() >= COMMANDS_MAX)
     }
 
     fn targets_for(&self, source: &str) -> impl Iterator<Item = &Agent> {
@@ -246,8 +260,8 @@ impl BackupRules {
             "is not due"
         } else if copy.is_manual != lists.is_requested(key) {
             "has the wrong origin"
-        } else if self.is_busy(&volume.view, now) {
-            "is the second one from its agent"
+        } else if self.is_busy(volume, now) {
+            "is the second one from its agent, or one command too many"
         } else if !suits_task && !volume.is_named {
             "does not suit the volume's task"
         } else if self.unfit.contains(&copy.target.id) {
@@ -266,7 +280,7 @@ impl BackupRules {
         let is_stalled = self.is_reconciled
             && !(volume.is_named || volume.is_orphan || volume.is_held)
             && self.attempt_rule(volume, now.wall, lists) == Rule::Required
-            && !self.is_busy(view, now);
+            && !self.is_busy(volume, now);
         if let Some(schedule) = self.schedules.get_mut(&view.key) {
             let since = schedule.stalled_since.unwrap_or(now.mono);
             schedule.stalled_since = is_stalled.then_some(since);
