@@ -9,8 +9,13 @@ use crate::change::Change;
 use crate::error::Mismatch;
 use crate::schedulers::editor::{self, Editor, Subject, Syntax};
 use crate::schedulers::{self, Api, Connection, absolute};
+use crate::time::Moment;
 use serde::Serialize;
 use serde_json::Value;
+use tepui_core::time::Wall;
+use tepui_jobs::{Calendar, Schedule};
+
+const SCHEDULED_TIMES: usize = 5;
 
 /// The editor's state, and the preview of its definition.
 #[derive(Debug, Serialize)]
@@ -79,6 +84,9 @@ fn define(context: &Context<'_>, api: Api, name: &str) -> Result<Edited, Stop> {
                 (_, Some(text)) => text.to_string(),
                 (_, None) => return Err(refusal.into()),
             };
+            if let (Api::Chronos, Ok(job)) = (api, &view.editor.definition) {
+                view.next_runs = scheduled_times(job, to.now()).unwrap_or_default();
+            }
             return Ok(view);
         }
         Err(stop) => return Err(stop),
@@ -89,6 +97,16 @@ fn define(context: &Context<'_>, api: Api, name: &str) -> Result<Edited, Stop> {
         view.review = Some(review);
     }
     Ok(view)
+}
+
+/// The first times of a job's schedule, for a user who has not completed the job yet.
+fn scheduled_times(job: &Value, now: Moment) -> Option<Vec<String>> {
+    let zone = job["scheduleTimeZone"].as_str().unwrap_or_default();
+    let schedule = Schedule::parse(job["schedule"].as_str()?, zone).ok()?;
+    let now = Wall(i64::try_from(now.0).ok()?);
+    let calendar = Calendar::new(&schedule, now);
+    let times = calendar.due_times(now).take(SCHEDULED_TIMES);
+    Some(times.map(|due| calendar.format(due)).collect())
 }
 
 fn open(

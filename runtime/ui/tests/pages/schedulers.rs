@@ -143,6 +143,8 @@ fn pages_show_what_the_scheduler_reports() {
 fn hostile_answers_stay_texts() {
     fn spoil(value: &mut Value) {
         match value {
+            // The name of a variant is no text: with another, the whole answer is unreadable.
+            Value::String(text) if ["App", "Pod", "Group", "StopsFirst"].contains(&&**text) => {}
             Value::String(text) if instant(text).is_none() => {
                 text.push_str("\"'></textarea><script>alert(1)</script>\u{202e}\0");
             }

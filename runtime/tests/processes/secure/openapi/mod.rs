@@ -211,6 +211,7 @@ fn assert_errors(client: &mut Client) {
     ] {
         client.fails(call, &Value::Null, code);
     }
+    // Marathon's API would read these ids as the paths of other routes.
     for id in [
         "/",
         "*",
@@ -219,12 +220,16 @@ fn assert_errors(client: &mut Client) {
         "shop/db/tasks/1",
     ] {
         let call = format!("get_app_editor?app={id}");
-        client.fails(&call, &Value::Null, "invalid_request");
+        client.fails(&call, &Value::Null, "not_found");
         let scale = json!({ "do": "scale", "app": id, "instances": 1 });
-        client.fails("apply_change", &scale, "invalid_request");
+        let code = match id {
+            "/" => "invalid_request",
+            _ => "not_found",
+        };
+        client.fails("apply_change", &scale, code);
     }
     let call = "get_app_editor?app=/shop/db&version=restart";
-    client.fails(call, &Value::Null, "invalid_request");
+    client.fails(call, &Value::Null, "not_found");
     let restart = json!({ "do": "restart", "app": "/pod", "force": true, "expect": "0" });
     client.fails("apply_change", &restart, "preview_outdated");
     client.fails("apply_act", &json!({ "do": "fly" }), "unsupported");

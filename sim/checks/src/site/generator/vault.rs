@@ -60,8 +60,8 @@ fn definition(name: &str) -> App {
     app.mem = Scalar::from_units(32);
     app.backoff.max = Duration::from_secs(2);
     give_volume(&mut app, 10);
-    if let Some(container) = &mut app.container {
-        container.image = Some("db:1".into());
+    if let Some(own) = &mut app.container {
+        own.image = Some("db:1".into());
     }
     let has_dumps = name == APPS[0];
     app.backup = Some(BackupPolicy {
