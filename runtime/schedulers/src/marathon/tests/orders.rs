@@ -255,16 +255,16 @@ async fn only_running_instances_count_as_stopped() {
 #[tokio::test]
 async fn a_preview_counts_the_instances_that_autoscaling_keeps() {
     let api = Api::start();
-    let scaled = |cmd: &str, min: u32| {
+    let scaled = |cmd: &str, min: u32, instances: u32| {
         let autoscale = json!({ "minInstances": min, "maxInstances": 6, "cpu": 0.5 });
         put(
             "/web",
-            &json!({ "cmd": cmd, "instances": 1, "autoscale": autoscale }),
+            &json!({ "cmd": cmd, "instances": instances, "autoscale": autoscale }),
         )
     };
-    api.settle(scaled("old", 2)).await;
-    for (min, count) in [(2, 2), (1, 2), (5, 5)] {
-        let effects = api.effects_of(scaled("new", min)).await;
+    api.settle(scaled("old", 1, 3)).await;
+    for (min, count) in [(1, 3), (2, 3), (5, 5)] {
+        let effects = api.effects_of(scaled("new", min, min)).await;
         let expected = format!("at least {count} will be ready");
         assert!(effects.contains(&expected), "{effects}");
     }
