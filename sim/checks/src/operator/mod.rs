@@ -35,15 +35,13 @@
 //! everything, and no reservation or backup may remain.
 //!
 //! The orders about named volumes and all operations have their own logic, `site`, whose invariants
-//! are in `docs/operations.md`. So has a greedy team beside another one: see `teams`.
+//! are in `docs/operations.md`.
 
 pub mod model;
 mod simulated;
-mod teams;
 mod wait;
 
 pub(crate) use simulated::SimulatedOperator;
 pub use simulated::script::{Script, definition, is_broken, overview, services_of};
 pub(crate) use simulated::site::{MountingJobs, SiteOperator};
-pub(crate) use teams::{GreedyQueue, Teams};
 pub use wait::Wait;

@@ -16,6 +16,7 @@ pub use driver::overview::overview;
 pub use generator::apps::{definition, is_broken};
 pub(crate) use generator::features::Preset;
 pub use generator::script::{Script, services_of};
+pub(crate) use generator::teams::queue::GreedyQueue;
 
 use crate::operator::model::{APPS_ROLE, Ledger, Order, Owner, Verdict};
 use driver::Driver;

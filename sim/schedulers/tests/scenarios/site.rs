@@ -20,7 +20,6 @@ fn each_preset_of_the_site_passes_a_scenario_of_its_logic() {
     let scenarios = [
         ("combined", "operator", "operator.backup-made"),
         ("project", "site", "site.volume-work-undisturbed"),
-        ("teams", "teams", "teams.backed-up"),
     ];
     for (name, logic, probe) in scenarios {
         let text = fs::read_to_string(format!("scenarios/operator/{name}.yaml")).unwrap();

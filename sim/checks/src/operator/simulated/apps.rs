@@ -119,7 +119,7 @@ fn health_check() -> HealthCheck {
     }
 }
 
-pub(in crate::operator) fn give_volume(app: &mut App, size_mib: u64) {
+fn give_volume(app: &mut App, size_mib: u64) {
     let space = PersistentVolume {
         size_mib,
         ..PersistentVolume::default()

@@ -18,8 +18,6 @@ pub(super) mod script;
 pub(super) mod site;
 mod steps;
 
-pub(super) use apps::give_volume;
-
 use super::model::{
     APPS_ROLE, Approvals, HostRow, Ledger, Operator, Order, Overview, Verdict, VolumeId,
 };

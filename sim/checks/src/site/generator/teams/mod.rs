@@ -2,6 +2,7 @@
 //! and changes its own apps. The logic `greedy_queue` is the greedy team's use of the queue.
 
 pub(crate) mod definitions;
+pub(crate) mod queue;
 
 use crate::network::pick;
 use crate::site::Context;

@@ -1,6 +1,7 @@
 //! The greedy team's submissions. From their first seconds on, one of them always waits.
 
 use crate::network::pick;
+use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::model::{CommandInfo, FrameworkInfo};
@@ -14,6 +15,10 @@ use tepui_sim::replicated::{Context, Users};
 /// The greedy team's apps with volumes have started by then.
 const BEGINS: Duration = Duration::from_secs(35);
 const PAUSE: Duration = Duration::from_secs(2);
+
+/// Each run draws its own settings.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Settings {}
 
 #[derive(Debug)]
 pub(crate) struct GreedyQueue {
@@ -44,9 +49,9 @@ fn array(millicpus: i64, seconds: u64) -> Submission {
 
 impl Users for GreedyQueue {
     type Logic = Jobs;
-    type Settings = super::Settings;
+    type Settings = Settings;
 
-    fn new(_: &super::Settings, mut rng: Rng) -> GreedyQueue {
+    fn new(_: &Settings, mut rng: Rng) -> GreedyQueue {
         let gang = |name, millicpus, seconds| Submission {
             hosts: 3,
             ..submission(name, millicpus, seconds)
