@@ -27,7 +27,7 @@ pub fn add_to(schedulers: Schedulers) -> Schedulers {
         .with_replicated::<Simulated<{ Preset::Teams as usize }>>("teams")
         .with_replicated::<site::GreedyQueue>("greedy_queue")
         .with_replicated::<services::Deployers>("services")
-        .with_replicated::<operator::SiteOperator>("site")
-        .with_replicated::<operator::MountingJobs>("site_jobs")
+        .with_replicated::<Simulated<{ Preset::Site as usize }>>("site")
+        .with_replicated::<site::MountingJobs>("site_jobs")
         .with_replicated::<Simulated<{ Preset::WholeSite as usize }>>("whole_site")
 }

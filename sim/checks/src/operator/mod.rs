@@ -43,5 +43,4 @@ mod wait;
 
 pub(crate) use simulated::SimulatedOperator;
 pub use simulated::script::{Script, definition, is_broken, overview, services_of};
-pub(crate) use simulated::site::{MountingJobs, SiteOperator};
 pub use wait::Wait;

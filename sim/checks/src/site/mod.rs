@@ -15,6 +15,7 @@ mod invariants;
 pub use driver::overview::overview;
 pub use generator::apps::{definition, is_broken};
 pub(crate) use generator::features::Preset;
+pub(crate) use generator::jobs::MountingJobs;
 pub use generator::script::{Script, services_of};
 pub(crate) use generator::teams::queue::GreedyQueue;
 

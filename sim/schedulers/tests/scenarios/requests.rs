@@ -9,9 +9,12 @@ const DRIVER: &str = concat!(
     include_str!("../../../checks/src/operator/simulated/copy.rs"),
     include_str!("../../../checks/src/site/generator/vault.rs"),
     include_str!("../../../checks/src/operator/simulated/routing.rs"),
-    include_str!("../../../checks/src/operator/simulated/site/orders.rs"),
-    include_str!("../../../checks/src/operator/simulated/site/jobs.rs"),
-    include_str!("../../../checks/src/operator/simulated/site/tasks.rs"),
+    include_str!("../../../checks/src/site/driver/operations.rs"),
+    include_str!("../../../checks/src/site/driver/requests.rs"),
+    include_str!("../../../checks/src/site/hosts/mod.rs"),
+    include_str!("../../../checks/src/site/generator/jobs.rs"),
+    include_str!("../../../checks/src/site/hosts/balancer.rs"),
+    include_str!("../../../checks/src/site/invariants/group/host_work.rs"),
 );
 
 /// Extracts the names of the variants of the enum `name` from the Rust source text `source`.

@@ -17,10 +17,7 @@ fn the_whole_site_keeps_its_invariants_with_any_features() {
 
 #[test]
 fn each_preset_of_the_site_passes_a_scenario_of_its_logic() {
-    let scenarios = [
-        ("combined", "operator", "operator.backup-made"),
-        ("project", "site", "site.volume-work-undisturbed"),
-    ];
+    let scenarios = [("combined", "operator", "operator.backup-made")];
     for (name, logic, probe) in scenarios {
         let text = fs::read_to_string(format!("scenarios/operator/{name}.yaml")).unwrap();
         let (before, rest) = text.split_once(&format!("logic: {logic},")).unwrap();

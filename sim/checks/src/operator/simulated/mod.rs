@@ -15,7 +15,6 @@ mod orders;
 mod rescuable;
 mod routing;
 pub(super) mod script;
-pub(super) mod site;
 mod steps;
 
 use super::model::{

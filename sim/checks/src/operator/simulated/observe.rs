@@ -6,14 +6,8 @@ use crate::operator::model::{
     AppRow, DeploymentRow, HostRow, Overview, TaskRow, VolumeRow, Workload,
 };
 use std::collections::BTreeSet;
-use std::sync::Arc;
-use tepui_core::ids::AgentId;
 use tepui_core::resources::{Resource, Resources};
-use tepui_core::scheduler::replicated::Replicated;
-use tepui_services::{
-    AgentReport, PathId, Presence, Retention, Services, Task, UnusedResources, VolumeState,
-};
-use tepui_workload::Agent;
+use tepui_services::{PathId, Retention, Services, Task, VolumeState};
 
 fn workload(id: &PathId) -> Workload {
     Workload::of(id.as_str()).expect("the operator has made all apps")
@@ -114,40 +108,4 @@ pub(super) fn has_only_volume(cx: &Context<'_>, host: &str, volume: &str) -> boo
     let all = cx.reserved_on(host).into_iter().flatten();
     let parts: Vec<&Resource> = all.filter(|item| volume_id(item) == Some(volume)).collect();
     !parts.is_empty() && parts.iter().all(|item| item.kind.volume().is_some())
-}
-
-/// What the leading master says about its agents.
-pub(super) fn agent_reports<L: Replicated>(
-    cx: &tepui_sim::replicated::Context<'_, L>,
-    unused: UnusedResources,
-) -> Option<Vec<AgentReport>> {
-    let leading = cx.leading()?;
-    let admitted = cx.leading_master()?.registry().admitted();
-    let mut reports = Vec::new();
-    for (id, is_connected) in leading.known_agents() {
-        let Some(admission) = admitted.get(id) else {
-            continue;
-        };
-        let (presence, state) = match leading.operator_state().marks.contains_key(id) {
-            _ if !is_connected => (Presence::Absent, "disconnected"),
-            true => (Presence::Inactive, "deactivated"),
-            false => (Presence::InUse, "in use"),
-        };
-        let agent = Agent {
-            id: AgentId::clone(id),
-            hostname: admission.info.hostname.clone(),
-            port: admission.info.port,
-            attributes: Vec::new(),
-            domain: None,
-            is_remote: false,
-        };
-        reports.push(AgentReport {
-            name: agent.hostname.clone(),
-            agent: Arc::new(agent),
-            presence,
-            state: state.into(),
-            unused,
-        });
-    }
-    Some(reports)
 }

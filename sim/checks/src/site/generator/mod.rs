@@ -7,6 +7,7 @@
 //! | [`apps`], [`group`] | the definitions that these orders deploy |
 //! | [`aim`] | faults and conflicting orders in the phases of operations |
 //! | [`ending`] | the repairs and the removal of everything, once all faults are healed |
+//! | [`jobs`] | the users of a job scheduler, whose jobs mount the group's volumes |
 //! | [`script`] | a chosen last order, for the tests of predictions |
 //! | [`vault`], [`teams`] | the users of a place for backups, and two teams |
 
@@ -15,6 +16,7 @@ pub(crate) mod apps;
 mod ending;
 pub(crate) mod features;
 pub(crate) mod group;
+pub(crate) mod jobs;
 pub(crate) mod script;
 pub(crate) mod teams;
 pub(crate) mod vault;

@@ -1,10 +1,11 @@
 //! Users of the job scheduler whose jobs and submissions mount the site's volumes.
 //!
 //! In half of the runs the scheduler receives its directives late, so that the master must refuse
-//! launches with closed and outdated volumes. The site's operator judges the processes.
+//! launches with closed and outdated volumes. The site's checks judge the processes.
 
-use super::view::short_name;
 use crate::operator::model::{JOB_VOLUMES, SITE, Verdict};
+use crate::site::NAME;
+use crate::site::driver::view::short_name;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -40,7 +41,7 @@ const OPEN_MAX: usize = 3;
 /// Whether the volume is open, and either exists or has a scheduler that can repeat its creation.
 fn is_mountable(cx: &Context<'_>, row: &NamedVolume) -> bool {
     let has_scheduler = cx.leading_master().is_some_and(|master| {
-        let record = master.registry().schedulers().get(super::LOGIC);
+        let record = master.registry().schedulers().get(NAME);
         (record.zip(master.leading()))
             .and_then(|(record, leading)| leading.is_subscribed(&record.term().framework_id))
             .unwrap_or(false)
@@ -227,7 +228,7 @@ impl MountingJobs {
     fn observe(&mut self, cx: &Context<'_>) {
         let now = cx.now();
         let registry = cx.leading_master().map(MasterNode::registry);
-        let record = registry.and_then(|registry| registry.schedulers().get(super::LOGIC));
+        let record = registry.and_then(|registry| registry.schedulers().get(NAME));
         if let Some(record) = record {
             let entry = record.entries().get(VolumeDirectory::KEY);
             let next: VolumeDirectory = entry
