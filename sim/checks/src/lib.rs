@@ -22,7 +22,7 @@ pub fn add_to(schedulers: Schedulers) -> Schedulers {
         .with_replicated::<jobs::Owners>("jobs")
         .with_replicated::<jobs::Burst>("job_burst")
         .with_replicated::<network::NetworkUsers>("network")
-        .with_replicated::<operator::SimulatedOperator>("operator")
+        .with_replicated::<Simulated<{ Preset::Operator as usize }>>("operator")
         .with_replicated::<Simulated<{ Preset::Place as usize }>>("place")
         .with_replicated::<Simulated<{ Preset::Teams as usize }>>("teams")
         .with_replicated::<site::GreedyQueue>("greedy_queue")

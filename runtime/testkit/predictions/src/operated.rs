@@ -12,7 +12,7 @@ use tepui_core::rng::Rng;
 use tepui_export::AgentState;
 use tepui_services::{PathId, Task};
 use tepui_sim_checks::operator::model::{HostRow, Operator, Order};
-use tepui_sim_checks::operator::{Script, definition, is_broken, overview, services_of};
+use tepui_sim_checks::site::{Script, definition, is_broken, overview, services_of};
 
 /// A task of a broken build exits within this many milliseconds of its start.
 const CRASHED_AFTER_MS: i64 = 2000;

@@ -269,7 +269,7 @@ impl Site {
     }
 }
 
-/// The users of a site. `PRESET` is the [`Preset`] that a scenario gets unless it names one.
+/// The users of a site. `PRESET` is the number of their [`Preset`].
 #[derive(Debug)]
 pub(crate) struct Simulated<const PRESET: usize> {
     site: Site,
@@ -281,7 +281,7 @@ impl<const PRESET: usize> Users for Simulated<PRESET> {
     type Settings = Settings;
 
     fn new(settings: &Settings, rng: Rng) -> Self {
-        let preset = settings.preset.unwrap_or(Preset::ALL[PRESET]);
+        let preset = Preset::ALL[PRESET];
         let features = Features::draw(preset, settings, &mut rng.fork("features"));
         Simulated {
             checks: Checks::that_apply_to(&features),

@@ -13,7 +13,7 @@ cluster:
   master:
     leading: { agent_ping_timeout: 3s, max_agent_ping_timeouts: 2, agent_reregister_timeout: 15s }
 workload:
-  - replicated: { logic: operator, instances: 1, settings: { backups: true, agents: 4 } }
+  - replicated: { logic: operator, instances: 1, settings: { backups: true } }
 random:
   mix: 45%
   crash_scheduler: { per_minute: 2, of: leader of operator, for: [100ms, 2s] }

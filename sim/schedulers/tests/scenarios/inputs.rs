@@ -161,7 +161,6 @@ fn each_field_setting_and_request_is_drawn_or_has_a_reason() {
     let mut missing = BTreeSet::new();
     let sources = [
         "sim/checks/src/services",
-        "sim/checks/src/operator/simulated",
         "sim/checks/src/network",
         "sim/checks/src/site",
         "sim/workloads/src/sharing/apps",
@@ -200,10 +199,12 @@ fn each_field_setting_and_request_is_drawn_or_has_a_reason() {
 
 #[test]
 fn one_scenario_combines_all_features_of_the_operator() {
-    let source = read(&path("sim/checks/src/operator/simulated/mod.rs"));
+    let source = read(&path("sim/checks/src/site/generator/features.rs"));
     let scenario = read(&path("sim/schedulers/scenarios/operator/combined.yaml"));
     let lines = block(&source, "struct Settings {", "\n}");
-    let features = Vec::from_iter(lines.filter_map(|line| line.trim().strip_suffix(": bool,")));
+    let fields = lines.filter_map(|line| line.trim().split_once(": "));
+    let switches = fields.filter(|(_, kind)| kind.contains("bool"));
+    let features = Vec::from_iter(switches.map(|(name, _)| name));
     assert!(features.len() >= 3, "the settings were not read");
     for feature in features {
         let is_on = scenario.contains(&format!("{feature}: true"));

@@ -18,10 +18,7 @@ fn run(name: &str, seeds: u64) {
 
 /// Like [`run`], but also requires that each of `probes` is hit by at least one seed.
 fn reach(name: &str, seeds: u64, probes: &[&str]) {
-    reach_in(&format!("scenarios/{name}.yaml"), seeds, probes);
-}
-
-fn reach_in(path: &str, seeds: u64, probes: &[&str]) {
+    let path = format!("scenarios/{name}.yaml");
     let plan = Plan::load_with(path.as_ref(), &schedulers()).unwrap_or_else(|bad| panic!("{bad}"));
     let mut missed = probes.to_vec();
     // Any change of the schedulers moves a rare situation to other seeds.
@@ -33,7 +30,7 @@ fn reach_in(path: &str, seeds: u64, probes: &[&str]) {
         if outcome.verdict != Verdict::Passed {
             // This panics with the cause of the failure, and with the command that shows the
             // timeline.
-            check(path, &schedulers(), seed..=seed);
+            check(&path, &schedulers(), seed..=seed);
         }
         missed.retain(|probe| !outcome.probes.contains_key(probe));
     }

@@ -3,12 +3,9 @@
 
 const LISTED: &str = include_str!("../../../checks/src/operator/model/requests.txt");
 const DRIVER: &str = concat!(
-    include_str!("../../../checks/src/operator/simulated/orders.rs"),
-    include_str!("../../../checks/src/operator/simulated/agents.rs"),
-    include_str!("../../../checks/src/operator/simulated/backups.rs"),
-    include_str!("../../../checks/src/operator/simulated/copy.rs"),
+    include_str!("../../../checks/src/site/driver/routing.rs"),
+    include_str!("../../../checks/src/site/hosts/calls.rs"),
     include_str!("../../../checks/src/site/generator/vault.rs"),
-    include_str!("../../../checks/src/operator/simulated/routing.rs"),
     include_str!("../../../checks/src/site/driver/operations.rs"),
     include_str!("../../../checks/src/site/driver/requests.rs"),
     include_str!("../../../checks/src/site/hosts/mod.rs"),

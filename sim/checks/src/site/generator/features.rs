@@ -11,8 +11,7 @@ use tepui_core::rng::Rng;
 use tepui_services::{Config, Reclaim, VolumeLimits};
 
 /// A choice of features.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Preset {
     /// The seed chooses among the features of `Operator` and `Site`, and weights their orders.
     WholeSite,
@@ -41,7 +40,6 @@ impl Preset {
 /// are `None`. See [`Features`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Settings {
-    pub preset: Option<Preset>,
     every: Duration,
     host_weight: Option<u64>,
     routing: Option<bool>,
@@ -56,7 +54,6 @@ pub(crate) struct Settings {
 impl Default for Settings {
     fn default() -> Settings {
         Settings {
-            preset: None,
             every: Duration::from_secs(1),
             host_weight: None,
             routing: None,
