@@ -4,6 +4,7 @@
 use criterion::{BatchSize, BenchmarkId, Criterion};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tepui_apps::{App, AppChange, Change, Config, Intent, Mode, Output, PathId, Request, Services};
 use tepui_core::ids::{AgentId, FrameworkId, MasterId, OfferId, TaskId};
 use tepui_core::message::directives::{Directives, Evacuation, EvacuationAction};
 use tepui_core::message::scheduler::Call;
@@ -14,9 +15,6 @@ use tepui_core::rng::Rng;
 use tepui_core::scheduler::Event;
 use tepui_core::scheduler::replicated::{Entries, Replicated, Step};
 use tepui_core::time::Now;
-use tepui_services::{
-    App, AppChange, Change, Config, Intent, Mode, Output, PathId, Request, Services,
-};
 
 /// How many instances run on each agent.
 const PER_AGENT: u32 = 10;

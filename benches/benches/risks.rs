@@ -5,11 +5,11 @@
 use criterion::{BenchmarkId, Criterion};
 use std::hint::black_box;
 use std::time::{Duration, Instant};
+use tepui_apps::App;
 use tepui_capacity::Capacity;
 use tepui_capacity::impact::{UnitKind, units};
 use tepui_capacity::sample::{Cluster, app, daemon_on, path, published, put, with_volume};
 use tepui_export::{Export, Topology};
-use tepui_services::App;
 
 /// Each site has a database, and this many published apps that depend on it.
 const WEB_APPS: usize = 4;

@@ -5,8 +5,8 @@
 //!
 //! # Map
 //!
-//! - `master`: [`master`] and its components: the replicated log ([`log`]), the state that all
-//!   masters agree on ([`registry`]), and the resource allocator ([`allocator`]).
+//! - `allocator`: which framework is offered which resources, [`allocator`]. The rest of the master
+//!   is the package `tepui-core-master`.
 //! - `agent`: [`agent`], and the [`executor`]s that run its tasks.
 //! - `scheduler`: [`scheduler`], the driver for frameworks, and [`frameworks`] built on it.
 //! - `access`: hosts, principals and their permissions in a secure cluster, [`access`].
@@ -18,7 +18,7 @@
 //! - `base`: the basis of every state machine: [`machine`], [`outbox`], [`time`], [`timers`],
 //!   [`rng`], [`ids`], [`invariant`], [`durable`], [`journal`], [`wire`].
 //!
-//! All modules are used by their short names, such as `tepui_core::log`.
+//! All modules are used by their short names, such as `tepui_core::wire`.
 #![no_std]
 
 extern crate alloc;
@@ -27,16 +27,17 @@ extern crate std;
 
 pub mod access;
 pub mod agent;
+pub mod allocator;
 mod base;
 mod data;
 pub mod detector;
-pub mod master;
+mod driven;
 pub mod placement;
 pub mod scheduler;
 
 pub use agent::executor;
-pub(crate) use base::context;
-pub use base::{durable, ids, invariant, journal, machine, outbox, rng, time, timers, wire, words};
-pub use data::{message, model, procedure, resources};
-pub use master::{allocator, log, registry};
+pub use base::{
+    context, durable, ids, invariant, journal, machine, outbox, rng, time, timers, wire, words,
+};
+pub use data::{ballot, message, model, procedure, resources, settings};
 pub use scheduler::frameworks;

@@ -16,12 +16,13 @@ pub const SIMULATOR: Parts = &[
     ("world::checks", "checks of the core's invariants"),
     ("TraceHash", "the trace hash"),
     ("tepui_sim::observe", "the observers"),
-    ("tepui_core::master::allocator", "the master's allocator"),
-    ("tepui_core::master::log", "the replicated log"),
-    ("tepui_core::master", "the rest of the master"),
+    ("tepui_core::allocator", "the master's allocator"),
+    ("tepui_core_master::log", "the replicated log"),
+    ("tepui_core_master", "the rest of the master"),
     ("tepui_core::agent", "agents"),
     ("tepui_core::executor", "executors"),
     ("tepui_core::scheduler", "schedulers"),
+    ("tepui_frameworks", "model frameworks"),
     ("tepui_sim", "the simulator: queue, network, disks"),
 ];
 
@@ -184,10 +185,10 @@ mod tests {
     #[test]
     fn a_sample_belongs_to_the_innermost_part_that_has_a_name() {
         let stacks = "\
-            \n  1 malloc\n  2 tepui_core::master::allocator::cycle::allocate\n\
-            \x20 3 tepui_core::master::x\n\
-            \n  1 tepui_core::master::x\n  2 tepui_sim::world::World::run_until\n\
-            \n  1 tepui_core::master::log::x\n  2 tepui_sim::world::checks::check_node\n\
+            \n  1 malloc\n  2 tepui_core::allocator::cycle::allocate\n\
+            \x20 3 tepui_core_master::x\n\
+            \n  1 tepui_core_master::x\n  2 tepui_sim::world::World::run_until\n\
+            \n  1 tepui_core_master::log::x\n  2 tepui_sim::world::checks::check_node\n\
             \n  1 tepui_sim::world::World::run_until\n\n";
         let profile = shares(stacks, SIMULATOR).unwrap();
         assert_eq!(profile.memory, 25.0);

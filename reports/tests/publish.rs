@@ -17,7 +17,7 @@ struct Checkout(TempDir);
 impl Checkout {
     fn new() -> Option<Checkout> {
         if Command::new("git").arg("--version").output().is_err() {
-            tepui_check::skip("git is not installed");
+            tepui_needs::skip("git is not installed");
             return None;
         }
         let checkout = Checkout(tempfile::tempdir().unwrap());
@@ -140,7 +140,7 @@ fn the_script_of_a_report_is_run_and_its_result_is_published() {
         return;
     };
     if !nix::unistd::geteuid().is_root() {
-        return tepui_check::skip("needs root");
+        return tepui_needs::skip("needs root");
     }
     let script = "reports/nomad/compare.py";
     let report = "# A\n\nOn the same host, $(basename \"$2\").\n\n\
@@ -198,7 +198,7 @@ fn growth_measures_every_row() {
 fn measure_growth(flags: &[&str], rows: usize) {
     let binary = tepui_testkit::support::binary();
     if !binary.exists() {
-        return tepui_check::skip("needs the binary: run the tests of the whole workspace");
+        return tepui_needs::skip("needs the binary: run the tests of the whole workspace");
     }
     let out = tepui_testkit::support::Directory::new();
     let mut command = Command::new(env!("CARGO_BIN_EXE_tepui-reports"));

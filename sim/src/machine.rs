@@ -8,11 +8,13 @@ use crate::world::Delivery;
 use tepui_core::agent::AgentNode;
 use tepui_core::invariant::{self, Cost, Violation};
 use tepui_core::machine::Machine;
-use tepui_core::master::MasterNode;
 use tepui_core::model::AgentInfo;
 use tepui_core::resources::Resources;
 use tepui_core::time::Time;
-use tepui_core::{agent, executor, log, master};
+use tepui_core::{agent, executor};
+use tepui_core_master as master;
+use tepui_core_master::MasterNode;
+use tepui_core_master::log;
 
 /// What runs in a node.
 #[derive(Debug)]

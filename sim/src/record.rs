@@ -5,7 +5,9 @@ use crate::node::NodeIndex;
 use serde::{Deserialize, Serialize};
 use tepui_core::model::AgentInfo;
 use tepui_core::time::Now;
-use tepui_core::{agent, executor, log, master, scheduler, wire};
+use tepui_core::{agent, executor, scheduler, wire};
+use tepui_core_master as master;
+use tepui_core_master::log;
 
 /// One entry in the recording of a simulated run. Inputs and effects are values of the core's
 /// types, encoded by [`wire::encode`].

@@ -3,8 +3,8 @@
 
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-use tepui_core::log::{self, Action, Position};
 use tepui_core::wire;
+use tepui_core_master::log::{self, Action, Position};
 
 /// The state machine of a replica: a digest of all entries that it has applied. Replicas at the
 /// same position must have equal digests.

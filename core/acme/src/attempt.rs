@@ -12,8 +12,8 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use core::mem;
 use core::time::Duration;
+use tepui_apps::{CertificateOrder, OrderStep};
 use tepui_core::time::{Time, Wall};
-use tepui_services::{CertificateOrder, OrderStep};
 
 /// How long load balancers may take to answer the challenges of a new domain. Until then, a failed
 /// self-check is not reported.

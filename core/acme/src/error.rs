@@ -76,7 +76,7 @@ pub enum Error {
     Unavailable(Failure),
     /// The scheduler has rejected a change.
     #[error(transparent)]
-    Rejected(#[from] tepui_services::Error),
+    Rejected(#[from] tepui_apps::Error),
 }
 
 fn record_type(address: IpAddr) -> &'static str {

@@ -9,12 +9,12 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::ops::Range;
 use core::time::Duration;
-use tepui_core::model::BalancerHost;
-use tepui_core::time::{Now, Wall};
-use tepui_services::{
+use tepui_apps::{
     Acme, CertificateOrder, Event, OrderStep, Problem, Request, RoutingRequest, Services, Tls,
     Validity,
 };
+use tepui_core::model::BalancerHost;
+use tepui_core::time::{Now, Wall};
 
 /// What the driver tells the client.
 #[derive(Debug)]
@@ -354,11 +354,7 @@ impl Change {
     ///
     /// # Errors
     /// If the change is outdated.
-    pub fn into_request(
-        self,
-        services: &Services,
-        now: Now,
-    ) -> Result<Request, tepui_services::Error> {
+    pub fn into_request(self, services: &Services, now: Now) -> Result<Request, tepui_apps::Error> {
         let (is_current, request) = match self {
             Change::Settings { previous, next } => (
                 services.acme() == previous.as_ref(),
@@ -382,7 +378,7 @@ impl Change {
         };
         if !is_current {
             let why = "The ACME settings changed during the request. Try again.";
-            return Err(tepui_services::Error::Invalid(vec![Problem::new("/", why)]));
+            return Err(tepui_apps::Error::Invalid(vec![Problem::new("/", why)]));
         }
         Ok(Request::Routing(request))
     }
@@ -398,10 +394,10 @@ pub(crate) fn is_same_account(current: Option<&Acme>, other: &Acme) -> bool {
 /// Whether a certificate may have become due with this output of the scheduler. The client finds
 /// other cases by its timer.
 #[must_use]
-pub fn may_need_order(output: &tepui_services::Output) -> bool {
+pub fn may_need_order(output: &tepui_apps::Output) -> bool {
     match output {
-        tepui_services::Output::Event(_, Event::RoutesChanged(None)) => true,
-        tepui_services::Output::Event(_, Event::StepStarted(plan, 0)) => {
+        tepui_apps::Output::Event(_, Event::RoutesChanged(None)) => true,
+        tepui_apps::Output::Event(_, Event::StepStarted(plan, 0)) => {
             let versions = plan.apps.iter().filter_map(|app| app.after.as_ref());
             let mut sites = versions.flat_map(|version| version.app.routing.sites());
             sites.any(|site| site.tls == Tls::Automatic)

@@ -10,9 +10,9 @@ use alloc::string::String;
 use core::mem;
 use core::ops::Range;
 use core::time::Duration;
+use tepui_apps::{Acme, CertificateOrder, OrderStep, Validity};
 use tepui_core::rng::Rng;
 use tepui_core::time::{Time, Wall, doubled};
-use tepui_services::{Acme, CertificateOrder, OrderStep, Validity};
 
 /// The bounds and the default of the time between two requests for one certificate, as section 4.3
 /// of the RFC suggests.

@@ -10,9 +10,9 @@ use alloc::vec::Vec;
 use alloc::{format, vec};
 use core::ops::Range;
 use core::time::Duration;
+use tepui_apps::{Acme, CertificateOrder, OrderStep, Validity};
 use tepui_core::rng::Rng;
 use tepui_core::time::{Now, Time, Wall};
-use tepui_services::{Acme, CertificateOrder, OrderStep, Validity};
 
 /// A leading client, and the open call of each job.
 struct Bench {
@@ -168,7 +168,7 @@ fn a_rate_limit_counts_even_if_the_order_has_failed_already() {
 
 #[test]
 fn the_pause_after_a_failed_review_depends_on_the_cause() {
-    let outdated = Error::Rejected(tepui_services::Error::Invalid(Vec::new()));
+    let outdated = Error::Rejected(tepui_apps::Error::Invalid(Vec::new()));
     for (error, seconds) in [
         (outdated, 60),
         (rate_limit(300), 6 * 3_600),

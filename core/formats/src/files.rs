@@ -5,9 +5,9 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde_json::Value;
+use tepui_apps::{App, AppChange, Change, GroupUpdate};
 use tepui_core::time::Wall;
 use tepui_jobs::{DefaultSize, Job};
-use tepui_services::{App, AppChange, Change, GroupUpdate};
 
 /// Whether a definition is that of a job: it has a name and no id.
 #[must_use]

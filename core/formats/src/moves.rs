@@ -4,7 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use serde_json::Value;
-use tepui_services::{AppChange, Change, Publication};
+use tepui_apps::{AppChange, Change, Publication};
 
 /// The second deployment of an app that takes addresses from other apps of its file.
 #[derive(Clone, Debug, PartialEq, Eq)]

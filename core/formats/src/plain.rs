@@ -5,8 +5,8 @@
 
 use crate::chronos::read::Loose;
 use crate::marathon::Plain;
+use tepui_apps::{App, HealthCheck, ReadinessCheck};
 use tepui_jobs::Job;
-use tepui_services::{App, HealthCheck, ReadinessCheck};
 
 /// A key of `T`, whose value is a `V`.
 pub(crate) struct Key<T, V: ?Sized> {

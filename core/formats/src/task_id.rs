@@ -1,6 +1,6 @@
 //! The ids of the tasks of apps and pods.
 
-use tepui_services::PathId;
+use tepui_apps::PathId;
 
 /// The parts of the id that a master shows for a task of Tepui or Marathon.
 ///

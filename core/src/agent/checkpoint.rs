@@ -4,8 +4,8 @@
 //! must not lose an update that the agent has acknowledged to the executor.
 
 use super::updates::Stream;
+use crate::ballot::Ballot;
 use crate::ids::{AgentId, ContainerId, ExecutorId, FrameworkId, OperationUuid, TaskId};
-use crate::log::Ballot;
 use crate::message::agent::{AgentRun, OperationReport};
 use crate::model::{AgentInfo, ExecutorInfo, FrameworkInfo, TaskInfo};
 use crate::resources::Resources;

@@ -6,11 +6,11 @@ use super::link::Registration;
 use super::live_tasks::LiveTasks;
 use super::pings::Pings;
 use super::{Checkpoint, Config, Context, Effect, Recovered, Write};
+use crate::ballot::Ballot;
 use crate::durable::Parked;
 use crate::ids::{
     AgentId, ContainerId, ExecutorId, FrameworkId, OperationUuid, Peer, TaskId, UpdateId,
 };
-use crate::log::Ballot;
 use crate::message::agent::ToMaster;
 use crate::model::{AgentInfo, DrainConfig, TaskState};
 use crate::resources::Resources;

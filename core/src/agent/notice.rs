@@ -1,5 +1,5 @@
+use crate::ballot::Ballot;
 use crate::ids::{AgentId, ContainerId, ExecutorId, FrameworkId, OperationUuid, TaskId};
-use crate::log::Ballot;
 use crate::message::agent::AgentRun;
 use crate::model::{OperationState, TaskState};
 use crate::words::counted;

@@ -1,6 +1,6 @@
 use super::Checkpoint;
+use crate::ballot::Ballot;
 use crate::ids::{AgentId, ContainerId, ExecutorId, FrameworkId, OperationUuid, TaskId, UpdateId};
-use crate::log::Ballot;
 use crate::message::agent::{AgentRun, OperationReport};
 use crate::model::{AgentInfo, ExecutorInfo, FrameworkInfo, TaskInfo, TaskStatus};
 use crate::resources::Resources;

@@ -5,13 +5,16 @@ use crate::time::Now;
 
 /// The current time and the buffer for effects, which are passed to each handler of a state
 /// machine.
-pub(crate) struct Context<'a, E> {
-    pub(crate) now: Now,
-    pub(crate) fx: &'a mut Outbox<E>,
+pub struct Context<'a, E> {
+    /// The time of the input.
+    pub now: Now,
+    /// The effects so far.
+    pub fx: &'a mut Outbox<E>,
 }
 
 impl<E> Context<'_, E> {
-    pub(crate) fn push(&mut self, effect: E) {
+    /// Adds an effect.
+    pub fn push(&mut self, effect: E) {
         self.fx.push(effect);
     }
 }

@@ -30,3 +30,13 @@ pub trait Machine {
     /// timer for each node, and calls this again after every input.
     fn deadline(&self) -> Option<Time>;
 }
+
+/// A state machine that a node's loop can drive.
+pub trait Driven: Machine {
+    /// The maximum number of effects that one input may cause. Exceeding it is a bug, and causes a
+    /// panic.
+    const EFFECTS_MAX: usize;
+
+    /// The input that signals an expired deadline.
+    fn tick() -> Self::Input;
+}

@@ -1,7 +1,7 @@
 //! The basis of every state machine: its contract, time and randomness as inputs, and how its state
 //! becomes bytes.
 
-pub(crate) mod context;
+pub mod context;
 pub mod durable;
 pub mod ids;
 pub mod invariant;

@@ -58,15 +58,17 @@ impl<E> Outbox<E> {
 }
 
 /// For `#[serde(with)]` on an outbox that is empty between inputs. Only its limit is serialised.
-pub(crate) mod drained {
+pub mod drained {
     use super::Outbox;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+    /// Writes nothing of the effects.
     pub fn serialize<E, S: Serializer>(outbox: &Outbox<E>, to: S) -> Result<S::Ok, S::Error> {
         assert!(outbox.is_empty(), "effects would be lost");
         outbox.limit.serialize(to)
     }
 
+    /// Returns an empty outbox.
     pub fn deserialize<'de, E, D: Deserializer<'de>>(from: D) -> Result<Outbox<E>, D::Error> {
         usize::deserialize(from).map(Outbox::new)
     }

@@ -27,7 +27,7 @@ pub use measure::Measure;
 pub use mix::Mix;
 pub use outlook::{Outlook, Room, SHAPES_MAX};
 pub use policy::{Policy, UnknownPolicy, best_devices};
-pub(crate) use preemption::capped;
+pub use preemption::capped;
 pub use preemption::{
     Choice, GROUP_LABEL, Group, Need, PREEMPTION_GRACE_MAX, Placed, SITES_COMPARED, Site, Victim,
     amounts_of, choose, group_of, is_marked, is_protected, may_preempt, parts_guaranteed, parts_in,

@@ -233,7 +233,7 @@ pub fn shortfall(room: &Quantities, wanted: &Quantities) -> i128 {
 }
 
 /// `amounts`, reduced to `limits`.
-pub(crate) fn capped(amounts: &Quantities, limits: &Limits) -> Quantities {
+pub fn capped(amounts: &Quantities, limits: &Limits) -> Quantities {
     if limits.is_empty() {
         return amounts.clone();
     }

@@ -17,7 +17,9 @@ pub struct ConfigError {
 }
 
 impl ConfigError {
-    pub(crate) fn new(field: &'static str, why: &str) -> ConfigError {
+    /// Says why the setting `field` is invalid.
+    #[must_use]
+    pub fn new(field: &'static str, why: &str) -> ConfigError {
         ConfigError {
             field,
             why: String::from(why),
@@ -26,7 +28,7 @@ impl ConfigError {
 }
 
 /// Rejects a duration of zero.
-pub(crate) fn positive(field: &'static str, value: Duration) -> Result<(), ConfigError> {
+pub fn positive(field: &'static str, value: Duration) -> Result<(), ConfigError> {
     if value.is_zero() {
         return Err(ConfigError::new(field, "must be more than 0"));
     }
@@ -34,11 +36,7 @@ pub(crate) fn positive(field: &'static str, value: Duration) -> Result<(), Confi
 }
 
 /// Returns an error for `field` if `high`, the longest wait, is shorter than `low`, the first wait.
-pub(crate) fn ordered(
-    field: &'static str,
-    low: Duration,
-    high: Duration,
-) -> Result<(), ConfigError> {
+pub fn ordered(field: &'static str, low: Duration, high: Duration) -> Result<(), ConfigError> {
     if low > high {
         let why = alloc::format!("must be at least {low:?}, the first wait, but is {high:?}");
         return Err(ConfigError { field, why });

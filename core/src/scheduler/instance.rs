@@ -4,9 +4,9 @@
 use super::driver::Link;
 use super::updates::Updates;
 use super::{Config, Context, Effect, Event, LinkEnd, SchedulerDriver};
+use crate::ballot::Ballot;
 use crate::durable::{Parked, WriteSequence};
 use crate::ids::{FrameworkId, Peer};
-use crate::log::Ballot;
 use crate::message::scheduler::{Call, ToMaster};
 use crate::message::{Reject, replicated};
 use crate::model::FrameworkInfo;

@@ -31,8 +31,7 @@ mod suspicion;
 mod updates;
 mod write;
 
-pub use config::{Config, ConfigError};
-pub(crate) use config::{ordered, positive};
+pub use config::{Config, ConfigError, ordered, positive};
 
 pub use driver::{Counters, SchedulerDriver};
 use effect::Context;

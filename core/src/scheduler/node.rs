@@ -5,8 +5,8 @@ use super::driver::SchedulerDriver;
 use super::{
     Action, Config, Context, Effect, Event, Exit, INVARIANTS, Input, Logic, RecoverError, Write,
 };
+use crate::ballot::Ballot;
 use crate::invariant::{Cost, Violation, check};
-use crate::log::Ballot;
 use crate::machine::Machine;
 use crate::model::FrameworkInfo;
 use crate::outbox::Outbox;

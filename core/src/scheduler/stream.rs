@@ -2,8 +2,8 @@
 
 use super::driver::Link;
 use super::{Context, Event, LinkEnd, Notice, SchedulerDriver, Write};
+use crate::ballot::Ballot;
 use crate::ids::{FrameworkId, Peer};
-use crate::log::Ballot;
 use crate::message::scheduler::{self, Call, CallId, ToScheduler};
 use crate::message::{FRAMEWORK_REMOVED, Reject};
 use crate::model::{FrameworkInfo, MasterInfo, TaskStatus};

@@ -1,7 +1,7 @@
 //! The records that a scheduler keeps on disk.
 
+use crate::ballot::Ballot;
 use crate::ids::FrameworkId;
-use crate::log::Ballot;
 use crate::wire::DecodeError;
 use alloc::sync::Arc;
 use serde::{Deserialize, Serialize};

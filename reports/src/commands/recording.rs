@@ -8,7 +8,7 @@ use clap::Args;
 use serde::Deserialize;
 use tepui_render::Table;
 
-const STATE_MACHINE: (&str, &str) = ("tepui_core::master", "the master's state machine");
+const STATE_MACHINE: (&str, &str) = ("tepui_core_master", "the master's state machine");
 
 /// The parts of the CPU profile: the recorder's work and, for comparison, the master's state
 /// machine.

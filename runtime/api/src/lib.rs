@@ -33,16 +33,16 @@ pub mod act;
 mod answer;
 pub mod change;
 pub mod error;
-pub mod faults;
 pub mod link;
 pub mod log;
 pub mod model;
 #[cfg(test)]
 mod openapi;
 mod percent;
+pub mod problems;
 pub mod query;
-pub mod reserve;
 pub mod rights;
+pub mod risks;
 pub mod routes;
 #[cfg(feature = "sample")]
 pub mod sample;

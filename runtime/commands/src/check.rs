@@ -12,8 +12,8 @@ use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser};
 use std::fmt::Write;
 use std::time::Duration;
-use tepui_api::faults::notes::{NOTES, UNCHECKED};
-use tepui_api::faults::{Fault, NO_LEADER, Severity, meanings, merge};
+use tepui_api::problems::notes::{NOTES, UNCHECKED};
+use tepui_api::problems::{Fault, NO_LEADER, Severity, meanings, merge};
 
 /// How long the check waits for a scheduler's list of apps or jobs. It is short because monitoring
 /// tools often time out after 10 s.

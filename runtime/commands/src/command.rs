@@ -7,7 +7,7 @@ use crate::act::{agents as change, maintenance, operations, others, roles as quo
 use crate::contexts::{To, target};
 use crate::failure::{Failure, code};
 use crate::session::{Session, TIMEOUT};
-use crate::things::{agents, frameworks, masters, offers, roles, schedulers, tasks};
+use crate::show::{agents, frameworks, masters, offers, roles, schedulers, tasks};
 use crate::world::Environment;
 use crate::{
     admin, check, completion, events, files, logs, program, raw, search, status, top, why,

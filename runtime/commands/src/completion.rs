@@ -8,7 +8,7 @@ use crate::failure::Failure;
 use crate::grammar;
 use crate::list::{ListRequest, first, term};
 use crate::session::Session;
-use crate::things::{agents, frameworks, offers, operations, roles, tasks, volumes};
+use crate::show::{agents, frameworks, offers, operations, roles, tasks, volumes};
 use crate::world::Environment;
 use clap::{Arg, Args, Command, ValueEnum};
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate, complete};

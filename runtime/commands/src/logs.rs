@@ -9,9 +9,9 @@ use crate::failure::{Failure, code};
 use crate::find::short;
 use crate::recall;
 use crate::session::Session;
+use crate::show::instances::label;
+use crate::show::tasks::path;
 use crate::text::{age, command, first_line, plain, plain_line};
-use crate::things::instances::label;
-use crate::things::tasks::path;
 use clap::Args;
 use print::{Printer, Times};
 use select::{meant, previous};
@@ -228,7 +228,7 @@ pub fn quote(
     task_id: &str,
     count: usize,
 ) -> Result<(), Failure> {
-    let task = crate::things::tasks::one(session, task_id, None)?;
+    let task = crate::show::tasks::one(session, task_id, None)?;
     let mut lines = Vec::new();
     for file in ["stdout", "stderr"] {
         let mut source = Source::new(task.clone(), file);

@@ -5,7 +5,7 @@ use crate::failure::{Failure, code};
 use crate::session::Session;
 use crate::text::{Tone, json_line, plain, toned};
 use clap::Args;
-use tepui_api::reserve::{RiskRow, Risks};
+use tepui_api::risks::{RiskRow, Risks};
 use tepui_core::words::some_of;
 
 /// Flags of `tepui risks`.

@@ -8,13 +8,13 @@ use crate::find::short;
 use crate::leader::{self, State};
 use crate::list::span;
 use crate::session::Session;
+use crate::show::write_json;
 use crate::text::{Tone, age, clock, command, counted, first_line, percent, plain, toned, width};
-use crate::things::write_json;
 use clap::Args;
 use serde_json::{Map, Value, json};
 use std::time::Duration;
-use tepui_api::faults::{BACKUP_PROBLEM, Fault, NO_LEADER, Severity, meanings, merge};
 use tepui_api::model::{AgentState, TaskState};
+use tepui_api::problems::{BACKUP_PROBLEM, Fault, NO_LEADER, Severity, meanings, merge};
 use tepui_api::schedulers::{
     CERTIFICATE_PROBLEM, DATA_CONFLICT, DATA_UNAVAILABLE, NETWORK_PROBLEM, ROUTE_NOT_SERVED,
 };
@@ -116,7 +116,7 @@ fn write_overview(
     } else {
         session.say(format_args!("{}", load(view)))?;
         if has_leader
-            && let Some(line) = crate::things::queue::status_line(session, SCHEDULER_TIMEOUT)
+            && let Some(line) = crate::show::queue::status_line(session, SCHEDULER_TIMEOUT)
         {
             session.say(format_args!("{line}"))?;
         }

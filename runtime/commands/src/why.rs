@@ -5,9 +5,9 @@ use crate::failure::Failure;
 use crate::find::{nothing, short};
 use crate::list::{ListRequest, first, term};
 use crate::session::{Session, encoded};
+use crate::show::instances::with_short_id;
+use crate::show::write_json;
 use crate::text::{Tone, clock, command, plain, toned};
-use crate::things::instances::with_short_id;
-use crate::things::write_json;
 use clap::Args;
 use tepui_api::view::{FrameworkRow, RoleRow, Stops, TaskRow, Why, WhyQuestion};
 
@@ -78,7 +78,7 @@ fn named(session: &mut Session<'_, '_>, name: &str) -> Result<WhyQuestion, Failu
         });
     }
     let other = || nothing("framework, role, application or task", "search", &name);
-    Err(crate::things::queue::unknown(session, &name).unwrap_or_else(other))
+    Err(crate::show::queue::unknown(session, &name).unwrap_or_else(other))
 }
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
@@ -87,7 +87,7 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
     let others = [&flags.framework, &flags.role, &flags.app, &flags.shape];
     if let Some(name) = &flags.name
         && others.iter().all(|flag| flag.is_none())
-        && crate::things::schedulers::why(session, name, flags.json)?
+        && crate::show::schedulers::why(session, name, flags.json)?
     {
         return Ok(());
     }

@@ -13,11 +13,11 @@ use parking_lot::{Mutex, MutexGuard};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tepui_core::ids::Peer;
-use tepui_core::master::{Input, MasterNode, Notice, leading};
 use tepui_core::message::agent::{ToAgent, ToMaster as FromAgent};
 use tepui_core::message::scheduler::{Call, ToMaster as FromScheduler, ToScheduler};
 use tepui_core::model::{OfferOperation, TaskState};
 use tepui_core::time::Now;
+use tepui_core_master::{Input, MasterNode, Notice, leading};
 
 macro_rules! counters {
     ($( $name:ident => $text:literal, )*) => {

@@ -4,9 +4,9 @@
 use parking_lot::RwLock;
 use std::sync::{Arc, LazyLock};
 use tepui_core::access::{HostId, Rights, Verb};
-use tepui_core::master::MasterNode;
 use tepui_core::model::{HostAssignment, HostRef, HostServices};
 use tepui_core::wire;
+use tepui_core_master::MasterNode;
 
 static BALANCER_RIGHTS: LazyLock<Arc<Rights>> = LazyLock::new(|| {
     let all = || vec![String::from("%")];

@@ -1,11 +1,11 @@
 //! Checks whether the leading replica of a scheduler still accepts connections.
 
-use tepui_core::master::{Input, LISTENS_WITHIN, MasterNode};
+use tepui_core_master::{Input, LISTENS_WITHIN, MasterNode};
 use tepui_process::driver::Handle;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 
-/// Performs [`Effect::CheckListening`](tepui_core::master::Effect::CheckListening).
+/// Performs [`Effect::CheckListening`](tepui_core_master::Effect::CheckListening).
 pub async fn check(address: String, node: Handle<MasterNode>) {
     // If the DNS lookup fails, report nothing: a slow or failed lookup does not prove that the
     // scheduler instance at `address` is down.

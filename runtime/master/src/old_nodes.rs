@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-use tepui_core::log::{Message, Status};
 use tepui_core::wire::PREVIOUS_RELEASE;
+use tepui_core_master::log::{Message, Status};
 use tepui_process::net::{FrameReader, Kind, Wire};
 
 /// How often the same warning is repeated. Old nodes connect many times a second.

@@ -2,9 +2,9 @@
 //! and only [`fetch`], [`certificates`], [`sealing`], [`crate::acme_account`], [`crate::notify`]
 //! and [`crate::backups`] decrypt them.
 
+use crate::http::api::audit;
 use crate::http::leader::to_leader;
 use crate::http::master::MasterHttp;
-use crate::http::ui::audit;
 use crate::security::json_body;
 use crate::{certificates, sealing};
 use axum::body::Body;

@@ -33,7 +33,7 @@ mod writer;
 
 pub use directory::{Listed, list};
 pub use flags::{Recording, RecordingFlags};
-pub use nodes::{Recorded, read_through_tape};
+pub use nodes::Recorded;
 pub use tap::{Ending, Tapped};
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use crate::pack::Packer;
 use crate::tape;
 use crate::writer::Writer;
 use serde::{Deserialize, Serialize};
+use std::marker::PhantomData;
 use std::ops::ControlFlow;
 use std::time::Duration;
 use tepui_core::time::{Now, Time};
@@ -37,14 +38,15 @@ pub enum Ending {
 
 /// Wraps a node's ports, and records what passes through them if the flight recorder is on.
 #[derive(Debug)]
-pub struct Tapped<P> {
+pub struct Tapped<P, Marker = ()> {
     pub ports: P,
     tap: Option<Tap>,
+    marker: PhantomData<Marker>,
 }
 
-impl<P> Tapped<P> {
+impl<P, Marker> Tapped<P, Marker> {
     /// Starts the recorder's thread. If that fails, the node runs without it.
-    pub fn new(ports: P, recording: Option<Recording>) -> Tapped<P> {
+    pub fn new(ports: P, recording: Option<Recording>) -> Tapped<P, Marker> {
         let tap = recording.and_then(Writer::start).map(|writer| Tap {
             writer,
             packer: None,
@@ -58,7 +60,11 @@ impl<P> Tapped<P> {
             is_active: None,
             gauges: Vec::new(),
         });
-        Tapped { ports, tap }
+        Tapped {
+            ports,
+            tap,
+            marker: PhantomData,
+        }
     }
 }
 
@@ -117,7 +123,7 @@ impl Tap {
     }
 
     #[inline]
-    fn measure<M: Recorded>(&mut self, machine: &M) {
+    fn measure<K, M: Recorded<K>>(&mut self, machine: &M) {
         let is_active = machine.is_active();
         let has_changed = self.is_active.replace(is_active) != Some(is_active);
         if has_changed {
@@ -157,7 +163,7 @@ impl Tap {
 
     /// Begins a segment with a copy of the node's state. The copy shares the descriptions of tasks
     /// and other objects with the original, and exists only until the writer has packed it.
-    fn begin_segment<M: Recorded>(&mut self, machine: &M) {
+    fn begin_segment<K, M: Recorded<K>>(&mut self, machine: &M) {
         if !self.writer.may_fit(things(&machine.gauges())) {
             self.packer = None;
             return;
@@ -176,7 +182,7 @@ impl Tap {
 /// The work for each step. These functions are not inlined, so that a profile shows their cost.
 impl Tap {
     #[inline(never)]
-    fn record_input<M: Recorded>(&mut self, now: Now, input: &M::Input) {
+    fn record_input<K, M: Recorded<K>>(&mut self, now: Now, input: &M::Input) {
         self.now = now;
         let Some(packer) = &mut self.packer else {
             return;
@@ -194,7 +200,7 @@ impl Tap {
     }
 
     #[inline(never)]
-    fn record_effect<M: Recorded>(&mut self, effect: &M::Effect) {
+    fn record_effect<K, M: Recorded<K>>(&mut self, effect: &M::Effect) {
         if let Some(packer) = &mut self.packer {
             let checksum = packer.checksum(|to| M::pack_effect(effect, to));
             self.checksums.extend_from_slice(&checksum.to_le_bytes());
@@ -205,7 +211,7 @@ impl Tap {
     }
 
     #[inline(never)]
-    fn record_end<M: Recorded>(&mut self, machine: &M) {
+    fn record_end<K, M: Recorded<K>>(&mut self, machine: &M) {
         if self.ending.is_some() {
             self.measure(machine);
         }
@@ -233,11 +239,11 @@ impl Drop for Tap {
     }
 }
 
-impl<M: Recorded, P: Ports<M>> Ports<M> for Tapped<P> {
+impl<K, M: Recorded<K>, P: Ports<M>> Ports<M> for Tapped<P, K> {
     fn on_input(&mut self, now: Now, input: &M::Input) {
         self.ports.on_input(now, input);
         if let Some(tap) = &mut self.tap {
-            tap.record_input::<M>(now, input);
+            tap.record_input::<K, M>(now, input);
         }
     }
 
@@ -245,7 +251,7 @@ impl<M: Recorded, P: Ports<M>> Ports<M> for Tapped<P> {
         let Some(tap) = self.tap.as_mut().filter(|tap| tap.ending.is_some()) else {
             return self.ports.perform(now, effect);
         };
-        tap.record_effect::<M>(&effect);
+        tap.record_effect::<K, M>(&effect);
         let flow = self.ports.perform(now, effect);
         if flow.is_break() {
             tap.ending = Some(Ending::Halted);

@@ -69,7 +69,7 @@ pub fn through<T: Serialize + DeserializeOwned>(compute: impl FnOnce() -> T) -> 
 }
 
 /// Records the checksum of a decision that is not an effect. A replay must make the same decision.
-pub(crate) fn check<T: Serialize>(decision: impl FnOnce() -> T, difference: &'static str) {
+pub fn check<T: Serialize>(decision: impl FnOnce() -> T, difference: &'static str) {
     let checksum = |packer: &mut Packer| packer.checksum(|to| to.pack(&decision()));
     let own = TAPE.with_borrow_mut(|tape| match tape {
         Tape::Off => 0,

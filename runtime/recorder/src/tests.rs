@@ -203,9 +203,9 @@ fn every_field_with_text_was_reviewed() {
     let reviewed: BTreeSet<&str> = include_str!("texts.txt").split_whitespace().collect();
     let schemas = [
         include_str!("../../../core/src/base/wire/schema.txt"),
-        include_str!("../../../core/services/schema.txt"),
+        include_str!("../../../core/apps/schema.txt"),
         include_str!("../../../core/jobs/schema.txt"),
-        include_str!("../../../core/queue/schema.txt"),
+        include_str!("../../../core/jobs/queue/schema.txt"),
     ];
     let mut owner = "";
     let mut count = 0;

@@ -49,7 +49,7 @@ impl Bed {
     fn new() -> Option<Bed> {
         let program = std::env::var("TEPUI_TEST_RESTIC").unwrap_or("restic".into());
         if Command::new(&program).arg("version").output().is_err() {
-            tepui_check::skip("needs the program restic: .ci/tools installs it");
+            tepui_needs::skip("needs the program restic: .ci/tools installs it");
             return None;
         }
         let directory = tempfile::tempdir().unwrap();
@@ -229,7 +229,7 @@ fn a_full_disk_of_this_host_is_told_from_a_full_place() {
     let unshare = ["--user", "--map-root-user", "--mount"];
     let tried = Command::new("unshare").args(unshare).arg("true").output();
     if !tried.is_ok_and(|output| output.status.success()) {
-        return tepui_check::skip("needs user namespaces");
+        return tepui_needs::skip("needs user namespaces");
     }
     for (small, expected) in [("$TMPDIR", Cause::HostFull), (&data, Cause::Full)] {
         let mount = format!("mount -t tmpfs -o size=64k none \"{small}\"; exec \"$0\" \"$@\"");

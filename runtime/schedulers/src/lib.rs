@@ -1,4 +1,4 @@
-//! The schedulers of services and jobs as processes. Their decisions are in `tepui-services` and
+//! The schedulers of services and jobs as processes. Their decisions are in `tepui-apps` and
 //! `tepui-jobs`.
 //!
 //! - [`cli`]: the flags of `tepui service` and `tepui cron`, and their start.

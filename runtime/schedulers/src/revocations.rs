@@ -6,12 +6,12 @@ use crate::instance::Instance;
 use axum::http::StatusCode;
 use std::collections::BTreeSet;
 use std::time::Duration;
+use tepui_apps::{Request, RoutingRequest, Services};
 use tepui_core::access::HostId;
 use tepui_core::model::HostRef;
 use tepui_core::time::Now;
 use tepui_http::cluster;
 use tepui_security::api::{HOSTS, ListedHost};
-use tepui_services::{Request, RoutingRequest, Services};
 
 /// How often the leader reads the masters' list of hosts.
 const INTERVAL: Duration = Duration::from_secs(2);

@@ -4,7 +4,7 @@
 use crate::instance::{Hosted, Instance, Leader};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tepui_services::{Request, Services};
+use tepui_apps::{Request, Services};
 
 /// The pause before a failed request to the scheduler is retried.
 const RETRY: Duration = Duration::from_secs(1);

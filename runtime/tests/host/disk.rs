@@ -7,7 +7,7 @@ use crate::support::{Directory, http_json, tepui, until};
 use serde_json::json;
 use std::fs;
 use std::os::unix::fs::symlink;
-use tepui_check::skip;
+use tepui_needs::skip;
 use tepui_testkit::disk::SmallDisk;
 use tepui_testkit::node::Node;
 

@@ -9,8 +9,8 @@ use crate::support::until;
 use serde_json::json;
 use std::fs;
 use std::path::Path;
-use tepui_check::skip;
 use tepui_isolation::cgroup::Groups;
+use tepui_needs::skip;
 
 /// A script that ignores SIGTERM, and starts processes in their own sessions.
 const HIDING: &str = "trap '' TERM; \

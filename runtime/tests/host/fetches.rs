@@ -229,7 +229,7 @@ fn with_programs(programs: &[(&str, &str)]) -> Host {
 #[test]
 fn a_program_that_extracts_writes_only_in_the_sandbox() {
     if !tepui_isolation::fence::is_available() {
-        return tepui_check::skip("the kernel has no Landlock");
+        return tepui_needs::skip("the kernel has no Landlock");
     }
     let outside = tempfile::tempdir().unwrap();
     fs::set_permissions(outside.path(), Permissions::from_mode(0o777)).unwrap();

@@ -12,8 +12,8 @@ use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
-use tepui_check::skip;
 use tepui_isolation::cgroup::Groups;
+use tepui_needs::skip;
 
 /// A fork bomb that starts once the file `go` exists.
 const BOMB: &str = "until [ -e go ]; do sleep 0.01; done; \

@@ -10,8 +10,8 @@ use crate::support::until;
 use serde_json::{Value, json};
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
-use tepui_check::skip;
 use tepui_isolation::cgroup::Groups;
+use tepui_needs::skip;
 
 /// Creates a temporary directory with busybox and symlinks to it, which provide a shell and other
 /// basic programs for an image.

@@ -3,7 +3,7 @@
 
 use crate::support::Directory;
 use crate::support::needs::is_root;
-use tepui_check::skip;
+use tepui_needs::skip;
 use tepui_testkit::containers::{self, Options};
 
 #[test]

@@ -18,7 +18,7 @@ const WITHOUT_NAMESPACE: &str = "--set=agent.no_isolation=pid_namespace";
 fn has_landlock() -> bool {
     let is_available = tepui_isolation::fence::is_available();
     if !is_available {
-        tepui_check::skip("the kernel has no Landlock");
+        tepui_needs::skip("the kernel has no Landlock");
     }
     is_available
 }

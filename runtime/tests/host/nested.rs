@@ -10,7 +10,7 @@ use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread;
-use tepui_check::skip;
+use tepui_needs::skip;
 use tepui_testkit::http::{Connection, IN_JSON, Response};
 
 /// Builds an agent API call of type `kind` for the nested container `id`, with an optional shell

@@ -5,7 +5,7 @@ use crate::support::{binary, libmesos, until};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use tepui_check::skip;
+use tepui_needs::skip;
 use tepui_testkit::network::Network;
 use tepui_testkit::systemd::{Layout, SystemdHost};
 

@@ -9,7 +9,7 @@ use serde_json::json;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpListener;
-use tepui_check::skip;
+use tepui_needs::skip;
 
 #[test]
 fn the_end_of_a_task_is_reported_by_the_next_agent() {

@@ -189,7 +189,7 @@ fn a_borrower_yields_the_cpu_and_is_killed_before_a_service() {
     let limit = limit.expect("the agent measures memory, so the cgroup has a limit");
     let Some(parent) = limit.ancestors().find(|path| path.ends_with(&parents.name)) else {
         // In cgroup v2, borrowers and services have no common parent.
-        return tepui_check::skip("needs the memory controller of cgroup v1");
+        return tepui_needs::skip("needs the memory controller of cgroup v1");
     };
     fs::write(parent.join(limit.file_name().unwrap()), "100M").unwrap();
     // `dd` keeps its buffer while the pipe is full, and `sleep` starts once the buffer is filled.

@@ -17,7 +17,7 @@ use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
-use tepui_check::skip;
+use tepui_needs::skip;
 use tepui_testkit::docker::Engine;
 
 struct Bench {

@@ -9,7 +9,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use tepui_api::routes::Method;
-use tepui_check::skip;
+use tepui_needs::skip;
 use tepui_testkit::node::Node;
 
 /// The tasks for the browser tests, as JSON. The browser scripts read the same file.

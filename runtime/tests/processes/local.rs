@@ -14,7 +14,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
-use tepui_check::skip;
+use tepui_needs::skip;
 
 fn start(directory: &Path) -> (Running, Vec<String>) {
     let work_dir = format!("--work_dir={}", directory.join("work").display());

@@ -14,7 +14,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use tepui_check::skip;
+use tepui_needs::skip;
 use tepui_testkit::client::Api;
 use tepui_testkit::network::Network;
 

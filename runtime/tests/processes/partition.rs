@@ -3,7 +3,7 @@
 use crate::support::cluster::Cluster;
 use crate::support::until;
 use std::fs;
-use tepui_check::skip;
+use tepui_needs::skip;
 use tepui_testkit::network::Network;
 use tepui_testkit::node::Node;
 

@@ -5,7 +5,7 @@ use crate::support::Directory;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
-use tepui_check::skip;
+use tepui_needs::skip;
 use tepui_testkit::soak::{self, Options};
 
 #[tokio::test(flavor = "multi_thread")]

@@ -98,7 +98,9 @@ fn write_state(binary: &Path, commit: &str, release: &Path) -> Vec<Probe> {
     let mut contents = Vec::new();
     record(&mut nodes, "contents", &mut contents);
     nodes.stop(&[&SCHEDULERS[..], &AGENTS, &MASTERS].concat());
-    let scenarios = "git archive \"$1\" scenarios sim/schedulers/scenarios | tar -x -C \"$2\"";
+    // All releases have the checks' scenarios in the same directory.
+    let scenarios = "git archive \"$1\" scenarios sim/checks/program/scenarios \
+                     | tar -x -C \"$2\" --transform s,sim/checks/program,sim/schedulers,";
     shell(scenarios, &[Path::new(commit), nodes.directory()]);
     shell(
         "cd runtime/tests/releases/probes && cp -r *.yaml *.swf scenarios \"$1\"",

@@ -3,8 +3,8 @@
 
 use crate::support::WAIT_TIMEOUT;
 use std::sync::Arc;
+use tepui_core::ballot::Ballot;
 use tepui_core::ids::{AgentId, ExecutorId, FrameworkId, MasterId, TaskId};
-use tepui_core::log::Ballot;
 use tepui_core::message::agent::{Reregistration, ToAgent, ToMaster};
 use tepui_core::model::{
     Capabilities, CommandInfo, ExecutorInfo, FrameworkInfo, TaskInfo, TaskState, TaskStatus, Wants,

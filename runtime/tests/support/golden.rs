@@ -44,7 +44,7 @@ impl Golden {
     /// Finds the directory with the messages that were captured from Mesos. Returns `None` if it is
     /// missing, in which case the test is skipped.
     pub fn find() -> Option<Golden> {
-        tepui_check::shared("golden").map(|directory| Golden { directory })
+        tepui_needs::shared("golden").map(|directory| Golden { directory })
     }
 
     /// The names of all exchanges that start with `prefix`, sorted.

@@ -13,8 +13,8 @@ pub use tepui_testkit::support::*;
 use std::fs;
 use std::path::{Path, PathBuf};
 use tepui_core::journal::{self, HEADER_BYTES, Tail};
-use tepui_core::log::Write;
 use tepui_core::wire;
+use tepui_core_master::log::Write;
 
 /// The children of `pid` that have ended and were not reaped.
 pub fn zombies_of(pid: u32) -> Vec<u32> {

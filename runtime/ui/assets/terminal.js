@@ -1,5 +1,5 @@
 // @ts-check
-// Connects the terminal's page to a shell. runtime/master/src/http/ui/terminal.rs describes the
+// Connects the terminal's page to a shell. runtime/master/src/http/api/terminal.rs describes the
 // protocol.
 import { Screen } from "./screen.js";
 

@@ -3,12 +3,12 @@
 
 use std::fmt::Debug;
 use std::sync::Arc;
+use tepui_apps::{AppView, Health, PathId, Services, Task};
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::{Entries, Replicated, Step};
 use tepui_core::time::Now;
 use tepui_core::wire;
 use tepui_jobs::Jobs;
-use tepui_services::{AppView, Health, PathId, Services, Task};
 use tepui_sim::replicated::Context;
 
 /// The entries that the masters have stored. `None` if the leader has writes that are not stored

@@ -9,13 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_apps::{App, AppChange, Change, Config, Intent, Mode, PathId, Request, Services, Tls};
 use tepui_core::resources::Role;
 use tepui_core::scheduler::replicated::{Replicated, Step};
 use tepui_core::words::counted;
 use tepui_formats::marathon;
-use tepui_services::{
-    App, AppChange, Change, Config, Intent, Mode, PathId, Request, Services, Tls,
-};
 use tepui_sim::replicated::ReplicatedLogic;
 use tepui_sim::scenario::{
     AppStep, Apps, BadSetting, Behaviour, Scenario, VolumeStep, apply, nearest,
@@ -101,7 +99,7 @@ impl Reader {
         Ok((changes, ids))
     }
 
-    fn validate(&mut self, change: &Change) -> Result<(), tepui_services::Error> {
+    fn validate(&mut self, change: &Change) -> Result<(), tepui_apps::Error> {
         let request = Request::apply(Intent::of(change.clone(), true));
         let answer = (self.validator).on_request(START, request, &mut Step::default());
         self.note_volumes();

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_apps::placement::Reliability;
+use tepui_apps::{Config, PathId, Services, Task};
 use tepui_core::ids::{AgentId, ExecutorId};
 use tepui_core::model::{CommandInfo, ExecutorInfo, FrameworkInfo, Label, TaskInfo};
 use tepui_core::placement::GROUP_LABEL;
 use tepui_export::{AgentState, Apps, Export, Framework, Group, file};
-use tepui_services::placement::Reliability;
-use tepui_services::{Config, PathId, Services, Task};
 use tepui_sim::run::{InitialAgent, InitialContainer, InitialScheduler, InitialState};
 use tepui_sim::scenario::{Scenario, Workload};
 use tepui_sim_workloads::own::{Condition, Defects, Existing, ExistingInstances};

@@ -2,12 +2,13 @@
 //! an export of the simulated cluster.
 
 use std::time::Duration;
+use tepui_apps::PathId;
 use tepui_core::ids::AgentId;
 use tepui_core::message::hosts::{DrainMethod, PlannedMove, RemovalOrder};
-use tepui_export::{Everything, Export, Framework, Source};
+use tepui_export::{Everything, Export, Framework};
 use tepui_packing::procedures::{HostAgent, NoRebalance, Obstacle, Removal, Survey};
-use tepui_services::PathId;
 use tepui_sim::framework::{HostPlanner, NoPlan, Planning};
+use tepui_snapshot::Source;
 
 pub(crate) const PLANNER: HostPlanner = HostPlanner {
     routed_first,

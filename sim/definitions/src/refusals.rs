@@ -1,7 +1,7 @@
 //! Describes why the scheduler refuses the apps of a scenario.
 
 use crate::sources::Source;
-use tepui_services::{Error, Problem};
+use tepui_apps::{Error, Problem};
 use tepui_sim_workloads::own::refusal;
 
 /// Formats the scheduler's error, replacing advice for operators with advice for scenario authors.

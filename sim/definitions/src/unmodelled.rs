@@ -3,8 +3,8 @@
 //! The patterns have no `..`, so that a new key does not compile until it is sorted here. Keys that
 //! only set up the program get no warning, because `behave` replaces the program.
 
+use tepui_apps::{App, Routing};
 use tepui_jobs::{Job, Trigger};
-use tepui_services::{App, Routing};
 use tepui_workload::ResourceLimits;
 
 fn hint(name: &str, keys: &[(&str, bool)]) -> Option<String> {

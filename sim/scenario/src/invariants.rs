@@ -1,6 +1,8 @@
 //! Lists the invariants that are checked in every run.
 
-use tepui_core::{agent, allocator, log, master, registry, scheduler};
+use tepui_core::{agent, allocator, scheduler};
+use tepui_core_master as master;
+use tepui_core_master::{log, registry};
 
 /// The name of the invariant that is violated when a run has too many events.
 pub const NO_PROGRESS: &str = "run.makes-progress";

@@ -2,7 +2,7 @@
 //! number is rejected before anything is allocated for it.
 
 use crate::{Action, Agents, AppStep, Scenario, Workload};
-use tepui_core::log::membership::MASTERS_MAX;
+use tepui_core_master::log::membership::MASTERS_MAX;
 
 pub(crate) const FILE_BYTES_MAX: u64 = 64 << 20;
 

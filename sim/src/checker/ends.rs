@@ -9,7 +9,7 @@ use tepui_core::ids::{AgentId, FrameworkId};
 use tepui_core::message::agent::ToAgent;
 use tepui_core::message::scheduler::{Call, CallId, Event, ToMaster, ToScheduler};
 use tepui_core::model::{Reason, TaskState, TaskStatus};
-use tepui_core::registry::{AgentStanding, Registry};
+use tepui_core_master::registry::{AgentStanding, Registry};
 
 const NAME: &str = "registry.told-ends-are-stored";
 

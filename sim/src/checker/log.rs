@@ -5,8 +5,9 @@ use super::Broken;
 use super::positions::Positions;
 use super::words::or_none;
 use std::collections::BTreeMap;
-use tepui_core::log::message::Promise;
-use tepui_core::log::{Action, Ballot, Incarnation, Message, Node, Position, Write};
+use tepui_core::ballot::Ballot;
+use tepui_core_master::log::message::Promise;
+use tepui_core_master::log::{Action, Incarnation, Message, Node, Position, Write};
 
 /// The data on one replica's disk that its promises and votes depend on.
 #[derive(Clone, Debug, Default)]

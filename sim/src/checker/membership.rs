@@ -6,7 +6,7 @@ use super::words::word_for;
 use std::collections::BTreeSet;
 use tepui_core::ids::FrameworkId;
 use tepui_core::model::{TaskState, TaskStatus};
-use tepui_core::registry::{AgentStanding, Registry};
+use tepui_core_master::registry::{AgentStanding, Registry};
 
 /// Tracks the frameworks that were removed.
 #[derive(Debug, Default)]

@@ -7,12 +7,12 @@ use rustc_hash::FxHashMap;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tepui_core::ids::{AgentId, FrameworkId, OfferId, Peer};
-use tepui_core::master::leading::Leading;
 use tepui_core::message::scheduler::Call;
 use tepui_core::model::{ClaimStatus, Offer};
-use tepui_core::registry::{AgentStanding, Registry};
 use tepui_core::resources::{Resources, Role};
 use tepui_core::time::Time;
+use tepui_core_master::leading::Leading;
+use tepui_core_master::registry::{AgentStanding, Registry};
 
 /// Resources of an agent that a framework has declined in one of its roles.
 #[derive(Debug)]

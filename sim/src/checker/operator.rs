@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use tepui_core::ids::AgentId;
 use tepui_core::message::operator::{Amount, Answer, QuotaConfig, Request, RequestId};
 use tepui_core::model::{MachineId, MachineMode, Offer, ResourceOperation};
-use tepui_core::registry::Registry;
 use tepui_core::resources::Role;
+use tepui_core_master::registry::Registry;
 
 /// Why a completed operator request has excluded an agent from new tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tepui_core::ids::{FrameworkId, OperationUuid, UpdateId};
 use tepui_core::message::agent::OperationReport;
-use tepui_core::registry::Registry;
+use tepui_core_master::registry::Registry;
 
 /// For this long after an election, a leader must retain the outcomes of operations for schedulers
 /// that have not subscribed again yet.

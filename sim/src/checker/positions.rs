@@ -1,7 +1,7 @@
 //! Stores a value for each log position, within a sliding window of positions.
 
 use std::collections::VecDeque;
-use tepui_core::log::Position;
+use tepui_core_master::log::Position;
 
 /// The size of the sliding window: values are stored for at most this many of the newest log
 /// positions.

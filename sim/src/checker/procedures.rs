@@ -4,14 +4,15 @@ use super::Broken;
 use crate::time::SimTime;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tepui_core::ballot::Ballot;
 use tepui_core::ids::MasterId;
-use tepui_core::log::{Ballot, Membership};
-use tepui_core::master::MasterNode;
-use tepui_core::master::leading::Leading;
 use tepui_core::message::hosts::{HostOrder, RemovedHost};
 use tepui_core::message::operator::{Answer, Refusal, Request, RequestId};
 use tepui_core::procedure::{ENDED_MAX, Kind, Phase, Procedure, ProcedureId};
 use tepui_core::time::{Now, Time};
+use tepui_core_master::MasterNode;
+use tepui_core_master::leading::Leading;
+use tepui_core_master::log::Membership;
 
 /// How long a procedure may continue after its deadline. It stores a few more records, and a slow
 /// disk can delay each by 20 s.

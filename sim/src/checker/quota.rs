@@ -3,11 +3,11 @@
 
 use super::Broken;
 use std::collections::{BTreeMap, BTreeSet};
-use tepui_core::log::Ballot;
-use tepui_core::master::leading::Leading;
+use tepui_core::ballot::Ballot;
 use tepui_core::model::Offer;
-use tepui_core::registry::Registry;
 use tepui_core::resources::{Quantities, Resources, Role, Value};
+use tepui_core_master::leading::Leading;
+use tepui_core_master::registry::Registry;
 
 /// What was offered since the last check, and how many agents have returned to each leader.
 #[derive(Debug, Default)]

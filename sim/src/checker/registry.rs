@@ -6,8 +6,8 @@ use super::positions::Positions;
 use crate::hash::TraceHash;
 use std::sync::Arc;
 use tepui_core::ids::AgentId;
-use tepui_core::log::Position;
-use tepui_core::registry::{Admission, Registry};
+use tepui_core_master::log::Position;
+use tepui_core_master::registry::{Admission, Registry};
 
 /// Registries with up to this many entries are compared after every change, larger ones only at
 /// every 64th position of the log.

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tepui_core::ids::TaskId;
 use tepui_core::message::scheduler::{Call, ToMaster};
 use tepui_core::model::OfferOperation;
-use tepui_core::registry::Registry;
+use tepui_core_master::registry::Registry;
 
 /// Checks the leadership terms of replicated schedulers: each term has only one leader, and no
 /// master forwards a launch from an outdated term.

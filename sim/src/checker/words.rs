@@ -1,7 +1,7 @@
 //! Formats values for the checkers' messages.
 
 use std::fmt::Display;
-use tepui_core::registry::AgentStanding;
+use tepui_core_master::registry::AgentStanding;
 
 pub(super) fn or_none(value: Option<impl Display>) -> String {
     value.map_or_else(|| "none".into(), |value| value.to_string())

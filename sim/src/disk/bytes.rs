@@ -3,9 +3,9 @@
 
 use super::Record;
 use tepui_core::journal::{self, ALIGN_BYTES, SECTOR_BYTES, Tail};
-use tepui_core::log::Damage;
 use tepui_core::rng::Rng;
 use tepui_core::wire;
+use tepui_core_master::log::Damage;
 
 /// The number of the journal file. The simulator uses only one file.
 const FILE: u64 = 1;

@@ -3,8 +3,8 @@
 
 use super::Storage;
 use std::ops::RangeInclusive;
-use tepui_core::log::{Position, Write};
 use tepui_core::rng::Rng;
+use tepui_core_master::log::{Position, Write};
 
 /// How many random records are tried. If none of them is suitable, the disk stays intact.
 const DRAWS: usize = 16;

@@ -12,7 +12,8 @@ use crate::net::Latency;
 use crate::units::{Chance, Span};
 use std::time::Duration;
 use tepui_core::rng::Rng;
-use tepui_core::{agent, log, scheduler};
+use tepui_core::{agent, scheduler};
+use tepui_core_master::log;
 
 /// The normal behaviour of disks, without injected faults.
 #[derive(Clone, Copy, Debug)]

@@ -6,7 +6,8 @@ use serde::de::DeserializeOwned;
 use std::fmt::Debug;
 use tepui_core::durable::WriteSequence;
 use tepui_core::rng::Rng;
-use tepui_core::{agent, log, scheduler};
+use tepui_core::{agent, scheduler};
+use tepui_core_master::log;
 
 /// A record in the journal of a master, an agent or a framework.
 pub trait Record: Clone + Debug + PartialEq + Serialize + DeserializeOwned {

@@ -4,10 +4,10 @@
 use crate::kind;
 use crate::world::{Delivery, Payload};
 use std::sync::Arc;
-use tepui_core::log::{Message, Position};
 use tepui_core::message::scheduler::{Call, Event, ToScheduler};
 use tepui_core::message::{agent, executor};
 use tepui_core::model::{OfferOperation, TaskInfo, TaskState, TaskStatus};
+use tepui_core_master::log::{Message, Position};
 use tepui_explain::{Input, Weight};
 
 /// The maximum number of list items in a description.

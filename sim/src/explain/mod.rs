@@ -14,7 +14,9 @@ use crate::cli::seeds::{catch, run_quietly};
 use crate::observe::{Trace, Tracer};
 use crate::run::{Options, Outcome, Plan, Run, Verdict};
 use crate::world::World;
-use tepui_core::{agent, allocator, log, master, registry, scheduler};
+use tepui_core::{agent, allocator, scheduler};
+use tepui_core_master as master;
+use tepui_core_master::{log, registry};
 use tepui_explain::{Failure, Recorder, Series};
 
 /// When a run is repeated to explain a violation, the invariant is checked after every input for a

@@ -2,11 +2,11 @@
 
 use super::reserver::{self, Reserver};
 use super::{Framework, Simulated, Start};
-use tepui_core::frameworks::batch::{self, Batch};
 use tepui_core::frameworks::execute::{self, Execute, InstanceState};
-use tepui_core::frameworks::service::{self, Service};
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::RecoverError;
+use tepui_frameworks::batch::{self, Batch};
+use tepui_frameworks::service::{self, Service};
 
 /// A built-in scheduler logic, with its configuration.
 #[derive(Clone, Debug)]

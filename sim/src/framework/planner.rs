@@ -2,9 +2,9 @@
 //! scheduler's code, which this package does not contain.
 
 use tepui_core::ids::AgentId;
-use tepui_core::master::MasterNode;
 use tepui_core::message::hosts::{DrainMethod, PlannedMove, RemovalOrder};
 use tepui_core::time::Wall;
+use tepui_core_master::MasterNode;
 
 /// The cluster for which a plan is made.
 #[derive(Clone, Copy, Debug)]

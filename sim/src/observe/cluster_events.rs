@@ -3,15 +3,15 @@
 use super::{Observer, Occurrence, procedures};
 use crate::node::NodeIndex;
 use crate::time::SimTime;
-use tepui_core::master::leading::Notice as ClusterNotice;
-use tepui_core::master::{MasterNode, Notice as MasterNotice};
 use tepui_core::message::agent::ToAgent;
 use tepui_core::message::operator::{Answer, Refusal, Request, RequestId};
 use tepui_core::message::scheduler::{Event, ToScheduler};
 use tepui_core::model::{AgentMark, DrainState};
-use tepui_core::registry::Registry;
 use tepui_core::words::counted;
 use tepui_core::{agent, scheduler};
+use tepui_core_master::leading::Notice as ClusterNotice;
+use tepui_core_master::registry::Registry;
+use tepui_core_master::{MasterNode, Notice as MasterNotice};
 
 const fn marked(mark: Option<AgentMark>) -> &'static str {
     match mark {

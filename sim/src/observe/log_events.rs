@@ -5,8 +5,9 @@ use crate::checker::Broken;
 use crate::disk::Loss;
 use crate::node::{NodeIndex, Role};
 use crate::time::SimTime;
-use tepui_core::log::{self, Action, Ballot, ChangeState, Demotion, Notice, Position};
-use tepui_core::master::Notice as MasterNotice;
+use tepui_core::ballot::Ballot;
+use tepui_core_master::Notice as MasterNotice;
+use tepui_core_master::log::{self, Action, ChangeState, Demotion, Notice, Position};
 
 impl Observer {
     pub(crate) fn record_check(

@@ -29,10 +29,11 @@ use crate::framework::CustomChecks;
 use crate::node::{NodeIndex, Role};
 use crate::time::SimTime;
 use std::collections::{BTreeMap, BTreeSet};
+use tepui_core::ballot::Ballot;
 use tepui_core::ids::{FrameworkId, MasterId};
-use tepui_core::log::{Ballot, ChangeState};
 use tepui_core::message::operator::{Answer, Refusal, RequestId};
 use tepui_core::model::TaskState;
+use tepui_core_master::log::ChangeState;
 
 /// Something that happened, and that a step of a scenario may wait for.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,10 +3,10 @@
 use super::Observer;
 use crate::node::NodeIndex;
 use crate::time::SimTime;
-use tepui_core::log::{Action, Message};
-use tepui_core::master::MasterNode;
 use tepui_core::procedure::{Outcome, Phase};
 use tepui_core::time::Now;
+use tepui_core_master::MasterNode;
+use tepui_core_master::log::{Action, Message};
 
 /// The name under which scenarios wait for a phase.
 pub(super) const fn occurrence(phase: Phase, outcome: Option<Outcome>) -> &'static str {

@@ -8,12 +8,12 @@ use crate::node::NodeIndex;
 use crate::time::SimTime;
 use rustc_hash::FxHashMap;
 use tepui_core::ids::{AgentId, FrameworkId, Peer, TaskId};
-use tepui_core::master::MasterNode;
-use tepui_core::master::leading::Notice;
 use tepui_core::message::scheduler::{Call, CallId, Event, ToMaster, ToScheduler};
 use tepui_core::model::{AgentMark, DrainState};
-use tepui_core::registry::Registry;
 use tepui_core::time::{Now, Time};
+use tepui_core_master::MasterNode;
+use tepui_core_master::leading::Notice;
+use tepui_core_master::registry::Registry;
 
 /// A call that changes the roles in which a framework receives offers. It takes effect only when
 /// the leader has accepted it.

@@ -4,9 +4,9 @@
 use super::Context;
 use crate::machine::{SimNode, Spec};
 use crate::observe::Observer;
-use tepui_core::master::leading::{ClaimView, Leading};
 use tepui_core::model::AgentInfo;
 use tepui_core::scheduler::replicated::Replicated;
+use tepui_core_master::leading::{ClaimView, Leading};
 
 impl<'a, L: Replicated> Context<'a, L> {
     /// Whether there has been no fault, and no operator has acted on hosts, tasks or frameworks.

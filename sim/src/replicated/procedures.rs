@@ -7,12 +7,12 @@ use crate::machine::{SimNode, Spec};
 use crate::node::NodeIndex;
 use crate::world::World;
 use std::time::Duration;
-use tepui_core::master::MasterNode;
 use tepui_core::message::hosts::{DrainMethod, DrainOrder, RemovalOrder, RemovedHost};
 use tepui_core::message::operator::{Answer, Refusal, Request};
 use tepui_core::model::{AgentInfo, DrainConfig};
 use tepui_core::procedure::ProcedureId;
 use tepui_core::scheduler::replicated::Replicated;
+use tepui_core_master::MasterNode;
 
 /// An event outside the users' own scheduler.
 #[doc(hidden)]

@@ -11,8 +11,8 @@ use crate::scenario::{
 use crate::world::{Death, Delivery, World};
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_core::frameworks::service::Request;
 use tepui_core::wire;
+use tepui_frameworks::service::Request;
 
 impl Run<'_> {
     /// Executes `step`, the scenario's step number `index`. Returns `false` if the step's target

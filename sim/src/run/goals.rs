@@ -8,9 +8,9 @@ use crate::time::SimTime;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tepui_core::ids::{AgentId, FrameworkId, TaskId};
-use tepui_core::log::Status;
 use tepui_core::model::TaskState;
 use tepui_core::scheduler::SchedulerDriver;
+use tepui_core_master::log::Status;
 
 /// A goal that the simulated cluster must reach, with its time limit and whether it has been
 /// reached.

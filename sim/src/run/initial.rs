@@ -8,20 +8,22 @@ use crate::node::{NodeIndex, Role};
 use crate::world::World;
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_core::ballot::Ballot;
 use tepui_core::ids::{AgentId, FrameworkId};
-use tepui_core::log::{self, Ballot, Incarnation, Position};
-use tepui_core::master::leading;
 use tepui_core::message::replicated::{Part, Transaction, Value};
+use tepui_core::model::OperatorState;
 use tepui_core::model::{
     AgentInfo, DrainState, ExecutorInfo, FrameworkInfo, MachineMode, MasterInfo, TaskInfo,
-};
-use tepui_core::registry::{
-    Batch, Operation, OperatorState, Outcome, Registry, SchedulerChange, Term, snapshot,
 };
 use tepui_core::resources::Resources;
 use tepui_core::scheduler::replicated::Entries;
 use tepui_core::time::Wall;
 use tepui_core::wire::{self, Format};
+use tepui_core_master::leading;
+use tepui_core_master::log::{self, Incarnation, Position};
+use tepui_core_master::registry::{
+    Batch, Operation, Outcome, Registry, SchedulerChange, Term, snapshot,
+};
 
 /// How many entries are stored per transaction. Storing all at once could exceed the size limit of
 /// a transaction.

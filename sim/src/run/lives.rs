@@ -10,9 +10,9 @@ use crate::scenario::{Random, Rate, Target};
 use crate::world::{Death, Delivery};
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_core::frameworks::service::Request as ServiceRequest;
 use tepui_core::message::operator::Request;
 use tepui_core::wire;
+use tepui_frameworks::service::Request as ServiceRequest;
 
 /// The clock drifts to choose from, in parts per million. They range from a fifth of the normal
 /// speed to almost twice the normal speed.

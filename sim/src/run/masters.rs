@@ -7,8 +7,8 @@ use crate::scenario::MastersStep;
 use crate::world::Delivery;
 use std::collections::VecDeque;
 use std::time::Duration;
-use tepui_core::log::{Change, ChangeState};
 use tepui_core::model::MasterInfo;
+use tepui_core_master::log::{Change, ChangeState};
 
 /// How often a request to add or remove a master is repeated.
 const ASK_EVERY: Duration = Duration::from_millis(100);

@@ -345,7 +345,7 @@ impl<'a> Run<'a> {
             return Vec::new();
         }
         let masters = self.members();
-        let spare = masters.len() - tepui_core::log::quorum(masters.len());
+        let spare = masters.len() - tepui_core::ballot::quorum(masters.len());
         let dead = masters
             .iter()
             .filter(|node| self.world.node(**node).machine.is_none());

@@ -12,8 +12,8 @@ use crate::time::SimTime;
 use crate::world::Delivery;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use tepui_core::ballot::Ballot;
 use tepui_core::ids::AgentId;
-use tepui_core::log::Ballot;
 use tepui_core::message::operator::{
     Amount, Answer, QuotaConfig, Refusal, Request, RequestId, WeightConfig,
 };

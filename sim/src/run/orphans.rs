@@ -11,8 +11,8 @@ use crate::machine::SimNode;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tepui_core::ids::FrameworkId;
-use tepui_core::master::leading::Leading;
 use tepui_core::message::operator::Request;
+use tepui_core_master::leading::Leading;
 
 /// How often the operator searches for frameworks without a scheduler, after all faults are healed.
 const LOOK_EVERY: Duration = Duration::from_secs(5);

@@ -20,7 +20,9 @@ use tepui_core::ids::MasterId;
 use tepui_core::model::{AgentInfo, MasterInfo};
 use tepui_core::resources::{Attributes, Resources, Role};
 use tepui_core::rng::Rng;
-use tepui_core::{agent, executor, log, master};
+use tepui_core::{agent, executor};
+use tepui_core_master as master;
+use tepui_core_master::log;
 
 /// Stands for an `agent_failover_timeout` that the scenario has not set.
 const AUTOMATIC: Option<std::time::Duration> = Some(std::time::Duration::MAX);

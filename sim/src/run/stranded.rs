@@ -9,8 +9,8 @@ use crate::scenario::{Direction, Rate};
 use crate::time::SimTime;
 use std::time::Duration;
 use tepui_core::agent;
-use tepui_core::log::Ballot;
-use tepui_core::master::MasterNode;
+use tepui_core::ballot::Ballot;
+use tepui_core_master::MasterNode;
 
 /// How long a master may stay the leader while most agents are cut off from it. An agent may take
 /// 20 s to notice that it is cut off.

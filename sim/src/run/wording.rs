@@ -3,8 +3,8 @@
 use crate::kind;
 use tepui_core::access::Change;
 use tepui_core::ids::MasterId;
-use tepui_core::log::ChangeState;
 use tepui_core::message::operator::Request;
+use tepui_core_master::log::ChangeState;
 
 /// Describes a request, for example `drain agent 1.1-S0`.
 pub(super) fn request(request: &Request) -> String {

@@ -4,7 +4,7 @@ use super::World;
 use crate::machine::SimNode;
 use crate::node::NodeIndex;
 use tepui_core::invariant::Violation;
-use tepui_core::master::leading::Checked;
+use tepui_core_master::leading::Checked;
 
 /// A node's invariants are checked after one in this many inputs. This high rate applies at the
 /// start of a run, because most scenarios are short. After `LATER` inputs the checks become rarer,

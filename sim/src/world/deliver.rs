@@ -6,7 +6,8 @@ use crate::net::{Held, RuleAction};
 use crate::node::{NodeIndex, Process};
 use crate::observe::Tracer;
 use tepui_core::ids::MasterId;
-use tepui_core::{log, wire};
+use tepui_core::wire;
+use tepui_core_master::log;
 
 /// The maximum number of inputs that are queued for a stopped process. Further inputs are lost, as
 /// if the socket buffer were full.

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use tepui_core::agent::ContainerLaunch;
 use tepui_core::durable::WriteSequence;
 use tepui_core::ids::{ContainerId, MasterId, Peer, TaskId};
-use tepui_core::log;
 use tepui_core::message::operator::{Request, RequestId};
 use tepui_core::message::{agent, executor, scheduler};
 use tepui_core::resources::Resources;
+use tepui_core_master::log;
 
 /// An event in the simulation's event queue.
 #[derive(Clone, Copy, Debug)]

@@ -9,12 +9,12 @@ use std::sync::Arc;
 use tepui_core::agent::{Checkpoint, Write};
 use tepui_core::executor::{Identity, Mode, ResumedTask};
 use tepui_core::ids::{ContainerId, ExecutorId, FrameworkId, UpdateId};
-use tepui_core::log;
 use tepui_core::message::agent::AgentRun;
 use tepui_core::model::{
     AgentInfo, CommandInfo, ExecutorInfo, Source, TaskInfo, TaskState, TaskStatus,
 };
 use tepui_core::resources::Resources;
+use tepui_core_master::log;
 
 impl World {
     pub(crate) fn load_master(

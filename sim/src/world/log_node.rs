@@ -6,8 +6,8 @@ use crate::machine::SimNode;
 use crate::node::NodeIndex;
 use crate::replica::LogReplica;
 use std::time::Duration;
-use tepui_core::log;
 use tepui_core::machine::Machine as _;
+use tepui_core_master::log;
 
 /// Returns the number by which the simulated disk identifies one of the log's write lanes.
 pub(super) const fn lane_number(lane: log::Lane) -> u8 {

@@ -6,10 +6,10 @@ use crate::machine::SimNode;
 use crate::node::{NodeIndex, Process};
 use crate::replicated::ClusterEvent;
 use std::time::Duration;
-use tepui_core::log::Fatal;
 use tepui_core::machine::Machine as _;
-use tepui_core::master::{Effect, Input, LISTENS_WITHIN, Notice};
 use tepui_core::message::operator::{Answer, Refusal, RequestId};
+use tepui_core_master::log::Fatal;
+use tepui_core_master::{Effect, Input, LISTENS_WITHIN, Notice};
 
 /// The longest time that the encoding of a snapshot takes.
 const ENCODING_MAX: Duration = Duration::from_millis(500);

@@ -40,11 +40,13 @@ use crate::slab::Slab;
 use crate::time::SimTime;
 use std::collections::BTreeMap;
 use tepui_core::ids::MasterId;
-use tepui_core::master::MasterNode;
 use tepui_core::outbox::Outbox;
 use tepui_core::rng::Rng;
 use tepui_core::time::Time;
-use tepui_core::{agent, executor, log, master, scheduler};
+use tepui_core::{agent, executor, scheduler};
+use tepui_core_master as master;
+use tepui_core_master::MasterNode;
+use tepui_core_master::log;
 
 /// The random number streams of a run. They are independent, so that an additional draw from one
 /// stream does not affect the others.
@@ -301,7 +303,7 @@ impl World {
 
     /// The registry of a master, if it runs.
     #[must_use]
-    pub fn registry(&self, index: NodeIndex) -> Option<&tepui_core::registry::Registry> {
+    pub fn registry(&self, index: NodeIndex) -> Option<&tepui_core_master::registry::Registry> {
         match &self.nodes[index.slot()].machine {
             Some(SimNode::Master(master)) => Some(master.registry()),
             _ => None,

@@ -12,10 +12,12 @@ use crate::replica::{Applied, LogReplica};
 use crate::time::SimTime;
 use std::collections::VecDeque;
 use tepui_core::agent::AgentNode;
-use tepui_core::master::MasterNode;
 use tepui_core::time::Time;
 use tepui_core::wire::Format;
-use tepui_core::{agent, log, master, scheduler};
+use tepui_core::{agent, scheduler};
+use tepui_core_master as master;
+use tepui_core_master::MasterNode;
+use tepui_core_master::log;
 use tepui_explain::State;
 
 /// How a process ends.

@@ -5,7 +5,8 @@ use crate::disk::{Disk, DiskFaults};
 use crate::node::NodeIndex;
 use std::time::Duration;
 use tepui_core::durable::WriteSequence;
-use tepui_core::{agent, log, scheduler};
+use tepui_core::{agent, scheduler};
+use tepui_core_master::log;
 
 impl World {
     pub(super) fn persist_master(

@@ -4,14 +4,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_core::ids::AgentId;
-use tepui_core::master::leading::Leading;
-use tepui_core::resources::Resources;
-use tepui_core::time::Time;
-use tepui_services::{
+use tepui_apps::{
     AgentCall, AgentError, AgentJobs, AgentReport, AgentRequest, AgentResponse, JobEffect,
     Presence, Request, UnusedResources,
 };
+use tepui_core::ids::AgentId;
+use tepui_core::resources::Resources;
+use tepui_core::time::Time;
+use tepui_core_master::leading::Leading;
 use tepui_workload::Agent;
 
 /// The simulated agents, as the scheduler's driver reaches them.

@@ -4,7 +4,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
-use tepui_services::Problem;
+use tepui_apps::Problem;
 
 /// The maximum number of problems that are reported for one document.
 pub const PROBLEMS_MAX: usize = 100;

@@ -8,7 +8,7 @@ use alloc::string::{String, ToString};
 use alloc::vec;
 use alloc::vec::Vec;
 use serde_json::Value;
-use tepui_services::App;
+use tepui_apps::App;
 use tepui_workload::{ConfigFile, Conventions, ExtraHost, FileAccess, Sealed, Tmpfs, Ulimit};
 
 pub(super) fn refuse_unsealed(json: &Field<'_>) {

@@ -6,7 +6,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use serde_json::Value;
-use tepui_services::Problem;
+use tepui_apps::Problem;
 
 /// A `mem` without a unit that reaches this number, 16 TiB, was probably meant as bytes.
 const BYTES_LIKELY: f64 = (1 << 24) as f64;

@@ -5,7 +5,7 @@ use crate::marathon::PROBLEMS_MAX;
 use crate::marathon::read::IMAGE_CHECK;
 use alloc::format;
 use serde_json::{Value, json};
-use tepui_services::{App, Problem};
+use tepui_apps::{App, Problem};
 use tepui_workload::Network;
 
 /// The short keys that become parts of `container`, each with the part that it replaces in a

@@ -12,8 +12,8 @@ use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
 use serde_json::Value;
+use tepui_apps::{App, AppChange, Change, GroupUpdate, Mode, PathId, Problem};
 use tepui_core::time::Wall;
-use tepui_services::{App, AppChange, Change, GroupUpdate, Mode, PathId, Problem};
 
 impl Expanded {
     /// The reasons for which a scheduler refuses the long form as a new definition, apart from

@@ -13,8 +13,8 @@ use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec;
 use serde_json::{Value, json};
+use tepui_apps::{App, Definition, Version};
 use tepui_core::time::Wall;
-use tepui_services::{App, Definition, Version};
 
 #[test]
 fn a_written_app_or_pod_is_read_back() {

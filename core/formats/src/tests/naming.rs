@@ -1,7 +1,7 @@
 //! Tests `stableIdentity`, `aliases` and `segments`.
 
 use super::*;
-use tepui_services::{UnreachableStrategy, UpgradeStrategy};
+use tepui_apps::{UnreachableStrategy, UpgradeStrategy};
 
 #[test]
 fn an_identity_chooses_the_strategies_and_is_read_back() {

@@ -1,7 +1,7 @@
 //! Tests `publish`, `allowFrom` and `timeouts`.
 
 use super::*;
-use tepui_services::Routing;
+use tepui_apps::Routing;
 
 const KEYS: [&str; 3] = ["publish", "allowFrom", "timeouts"];
 

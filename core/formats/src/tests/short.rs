@@ -7,8 +7,8 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use serde_json::{Value, json};
+use tepui_apps::App;
 use tepui_core::time::Wall;
-use tepui_services::App;
 use tepui_workload::{ContainerKind, Network};
 
 fn app(definition: &Value) -> App {

@@ -7,7 +7,7 @@ use crate::{app_or_group, apps, write_app};
 use alloc::format;
 use alloc::string::String;
 use serde_json::{Value, json};
-use tepui_services::{Change, GroupUpdate, UnreachableStrategy};
+use tepui_apps::{Change, GroupUpdate, UnreachableStrategy};
 
 fn read(definition: &Value) -> (GroupUpdate, String) {
     match app_or_group(definition).unwrap() {

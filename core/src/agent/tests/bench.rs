@@ -4,10 +4,10 @@
 use crate::agent::{
     AgentNode, Config, EFFECTS_MAX, Effect, Input, Notice, Probe, Recovered, Write,
 };
+use crate::ballot::Ballot;
 use crate::durable::WriteSequence;
 use crate::ids::{AgentId, ContainerId, ExecutorId, FrameworkId, MasterId, Peer, TaskId, UpdateId};
 use crate::invariant::Cost;
-use crate::log::Ballot;
 use crate::machine::Machine;
 use crate::message::agent::{ToAgent, ToMaster};
 use crate::message::executor::{self, Call, Event};

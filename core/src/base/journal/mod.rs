@@ -15,7 +15,7 @@
 //!
 //! One case remains uncertain: if a whole sector of the last record turned to zeros, the record
 //! looks torn. And if the end of a journal was cut off or zeroed, it looks as if it had never been
-//! written. Only data outside of the journal can show that: see [`crate::log`].
+//! written. Only data outside of the journal can show that: see the masters' log.
 //!
 //! After a corrupt record, the next valid one is found by its header. So damage to one record loses
 //! only that record.

@@ -14,7 +14,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 /// The schema of the previous release.
-pub(super) const PINNED: &str = include_str!("former.txt");
+pub const PINNED: &str = include_str!("former.txt");
 
 /// The name of the enum in the pinned schema that lists the top-level types, each of which is
 /// encoded as a whole envelope.

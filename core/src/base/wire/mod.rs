@@ -46,6 +46,8 @@ mod roots;
 
 pub use error::DecodeError;
 pub use format::Format;
+pub use former::PINNED as PREVIOUS_SCHEMA;
+pub use roots::name_of;
 
 use alloc::vec::Vec;
 use decode::Decoder;

@@ -5,7 +5,6 @@ use serde::Deserialize;
 
 mod former;
 mod properties;
-mod schema;
 mod speed;
 
 #[test]

@@ -4,8 +4,8 @@
 //! accepts commands only on the connection on which it registered last. Once it has registered with
 //! a leader, it never registers with a leader that has a lower ballot (MESOS-858).
 
+use crate::ballot::Ballot;
 use crate::ids::{AgentId, ExecutorId, FrameworkId, OperationId, OperationUuid, TaskId, UpdateId};
-use crate::log::Ballot;
 use crate::model::{
     AgentInfo, DrainConfig, ExecutorInfo, FrameworkInfo, HostAssignment, MasterInfo,
     OperationStatus, ResourceOperation, StatusUpdate, TaskInfo, TaskState, TaskStatus,

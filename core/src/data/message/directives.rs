@@ -143,7 +143,7 @@ impl EvacuationProgress {
 
 impl SchedulerReport {
     /// Drops whatever exceeds the limits.
-    pub(crate) fn truncate(&mut self) {
+    pub fn truncate(&mut self) {
         self.evacuations.truncate(RUNNING_MAX);
         self.busy_agents.truncate(BUSY_AGENTS_MAX);
         for progress in &mut self.evacuations {

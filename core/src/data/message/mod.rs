@@ -1,4 +1,4 @@
-//! The messages between nodes. Masters exchange the messages of [`crate::log`] among themselves.
+//! The messages between nodes. Masters exchange the messages of their log among themselves.
 
 pub mod agent;
 pub mod directives;

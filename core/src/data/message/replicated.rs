@@ -3,8 +3,8 @@
 //! connection, and need tepui's own protocol.
 
 use super::directives::{Directives, SchedulerReport};
+use crate::ballot::Ballot;
 use crate::ids::FrameworkId;
-use crate::log::Ballot;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -53,7 +53,7 @@ pub const PING_INTERVAL: Duration = Duration::from_millis(500);
 
 /// [`PING_INTERVAL`], as the default of a setting. Masters and instances must use the same value,
 /// so only simulations change it: a year of pings would take most of their time.
-pub(crate) const fn default_ping_interval() -> Duration {
+pub const fn default_ping_interval() -> Duration {
     PING_INTERVAL
 }
 

@@ -1,8 +1,8 @@
 //! Mesos' v1 scheduler API as data types: calls to the master and events from it.
 
 use super::{Reject, replicated};
+use crate::ballot::Ballot;
 use crate::ids::{AgentId, ExecutorId, FrameworkId, OfferId, OperationId, TaskId, UpdateId};
-use crate::log::Ballot;
 use crate::model::{
     Claim, ClaimStatus, Filters, FrameworkInfo, InverseOffer, MalformedTask, MasterInfo, Offer,
     OfferOperation, OperationStatus, Reason, ResourceRequest, TaskState, TaskStatus,

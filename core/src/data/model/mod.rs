@@ -17,6 +17,7 @@ mod master;
 mod named_volume;
 mod offer;
 mod operation;
+mod operator;
 mod quota;
 mod status;
 mod task;
@@ -44,6 +45,7 @@ pub use named_volume::{
 };
 pub use offer::{Filters, InverseOffer, MalformedTask, Offer, OfferOperation};
 pub use operation::{OperationState, OperationStatus, ResourceOperation};
+pub use operator::OperatorState;
 pub use quota::{Limits, Quota, listed};
 pub use status::{Reason, Source, StatusUpdate, TaskStatus, Termination};
 pub use task::{ExecutorInfo, Label, TaskInfo, TaskState};

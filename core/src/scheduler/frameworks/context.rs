@@ -9,15 +9,16 @@ use alloc::string::String;
 use serde::Serialize;
 
 /// The context in which the logic handles an event: the time, and the buffer for its actions.
-pub(super) type Context<'a> = crate::context::Context<'a, Action>;
+pub type Context<'a> = crate::context::Context<'a, Action>;
 
 impl Context<'_> {
-    pub(super) fn notice(&mut self, notice: Notice) {
+    /// Reports something to the framework's user.
+    pub fn notice(&mut self, notice: Notice) {
         self.push(Action::Notice(notice));
     }
 
     /// Reports to operators that a task is sent to the agent of an offer.
-    pub(super) fn launching(&mut self, task_id: &TaskId, offer: &Offer) {
+    pub fn launching(&mut self, task_id: &TaskId, offer: &Offer) {
         self.notice(Notice::Launching {
             task_id: task_id.clone(),
             agent_id: offer.agent_id.clone(),
@@ -26,15 +27,17 @@ impl Context<'_> {
     }
 
     /// Reports to operators that one of their requests was rejected.
-    pub(super) fn refuse(&mut self, why: String) {
+    pub fn refuse(&mut self, why: String) {
         self.notice(Notice::RequestRefused { why });
     }
 
-    pub(super) fn call(&mut self, call: Call) {
+    /// Sends a call to the master.
+    pub fn call(&mut self, call: Call) {
         self.push(Action::Call(call));
     }
 
-    pub(super) fn persist<R: Serialize>(&mut self, record: &R) {
+    /// Stores a record of the logic.
+    pub fn persist<R: Serialize>(&mut self, record: &R) {
         self.push(Action::Persist(wire::encode(record)));
     }
 }

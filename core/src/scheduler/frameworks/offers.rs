@@ -37,7 +37,8 @@ impl Interest {
 /// Returns the filter for unused resources, which sets how long the master does not offer them
 /// again. If the framework is `idle`, that is `refuse`. If it has waiting tasks, it is only a few
 /// seconds, because the agent may have more free resources by then.
-pub(super) fn filters(idle: bool, refuse: Duration) -> Filters {
+#[must_use]
+pub fn filters(idle: bool, refuse: Duration) -> Filters {
     if idle {
         Filters { refuse }
     } else {
@@ -70,7 +71,8 @@ pub fn answer(
 }
 
 /// The call that launches tasks on one offer.
-pub(super) fn accept(offer_id: OfferId, tasks: Vec<Arc<TaskInfo>>, filters: Filters) -> Action {
+#[must_use]
+pub fn accept(offer_id: OfferId, tasks: Vec<Arc<TaskInfo>>, filters: Filters) -> Action {
     Action::Call(Call::Accept {
         offer_ids: vec![offer_id],
         operations: vec![OfferOperation::Launch(tasks)],

@@ -1,19 +1,16 @@
-//! Each test covers one behaviour of the driver. `random` combines all of them with a master that
-//! crashes, loses its state, and repeats and drops messages.
+//! Each test covers one behaviour of the driver. The tests of `tepui-frameworks` combine all of
+//! them with a master that crashes, loses its state, and repeats and drops messages.
 
 mod links;
-mod random;
-
 mod stopping;
 mod suspicion;
 mod tasks;
-mod world;
 
 use super::*;
+use crate::ballot::Ballot;
 use crate::durable::WriteSequence;
 use crate::ids::{AgentId, FrameworkId, MasterId, OfferId, Peer, TaskId, UpdateId};
 use crate::invariant::Invariant;
-use crate::log::Ballot;
 use crate::machine::Machine;
 use crate::message::Reject;
 use crate::message::scheduler::{Call, CallId, Event as FromMaster, ToScheduler};

@@ -18,12 +18,12 @@ const MISSED: &str = "missed";
 
 /// The parts of Tepui, each with the start of its files' paths. The first match counts.
 const AREAS: [(&str, &str); 7] = [
-    ("core/src/master/log/", "the masters' log"),
-    ("core/src/master/", "the master"),
+    ("core/master/src/log/", "the masters' log"),
+    ("core/master/src/", "the master"),
+    ("core/src/allocator/", "the master"),
     ("core/src/agent/", "the agent"),
-    ("core/services/", "the app scheduler"),
+    ("core/apps/", "the app scheduler"),
     ("core/jobs/", "jobs and the queue"),
-    ("core/queue/", "jobs and the queue"),
     ("", "other parts"),
 ];
 

@@ -222,7 +222,7 @@ mod tests {
     #[test]
     fn a_secret_file_has_its_owner_and_mode() {
         if !geteuid().is_root() {
-            return tepui_check::skip("only root can mount");
+            return tepui_needs::skip("only root can mount");
         }
         let around = tempfile::tempdir().unwrap();
         let source = Source::Secret(SecretFile {
@@ -233,7 +233,7 @@ mod tests {
         let pins = Pins::beside(&around.path().join("c.1"));
         let paths = match pins.make([&source].into_iter(), None) {
             Err(error) if error.to_string().contains("may mount") => {
-                return tepui_check::skip("this process may not mount");
+                return tepui_needs::skip("this process may not mount");
             }
             paths => paths.unwrap(),
         };
@@ -249,7 +249,7 @@ mod tests {
     #[test]
     fn a_pin_can_undo_an_id_map() {
         if !geteuid().is_root() {
-            return tepui_check::skip("only root can mount");
+            return tepui_needs::skip("only root can mount");
         }
         let around = tempfile::tempdir().unwrap();
         let root = around.path().join("volume");
@@ -278,7 +278,7 @@ mod tests {
     #[test]
     fn a_pin_keeps_its_directory_until_the_next_agent_removes_it() {
         if !geteuid().is_root() {
-            return tepui_check::skip("only root can mount");
+            return tepui_needs::skip("only root can mount");
         }
         let around = tempfile::tempdir().unwrap();
         let at = |name: &str| around.path().join(name);
@@ -291,7 +291,7 @@ mod tests {
         });
         let paths = match Pins::beside(&at("c.1")).make([&source].into_iter(), None) {
             Err(error) if error.to_string().contains("may mount") => {
-                return tepui_check::skip("this process may not mount");
+                return tepui_needs::skip("this process may not mount");
             }
             paths => paths.unwrap(),
         };

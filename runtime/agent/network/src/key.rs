@@ -64,7 +64,7 @@ mod tests {
     #[test]
     fn the_key_is_created_once_and_is_private() {
         if WG.require().is_err() {
-            tepui_check::skip("needs wg");
+            tepui_needs::skip("needs wg");
             return;
         }
         let directory = tempfile::tempdir().unwrap();

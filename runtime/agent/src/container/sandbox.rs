@@ -447,7 +447,7 @@ mod tests {
             output.unwrap().status.success()
         };
         if !mounted("mount", &[Path::new("--bind"), directory.path(), &inside]) {
-            tepui_check::skip("this process may not mount");
+            tepui_needs::skip("this process may not mount");
             return;
         }
         let entered = dir.enter(&inside);

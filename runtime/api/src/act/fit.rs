@@ -6,12 +6,12 @@ use super::Preview;
 use crate::answer::{Context, Need, Stop};
 use crate::text::counted;
 use serde_json::Value;
+use tepui_apps::{AppChange, Change, Mode, PathId};
 use tepui_capacity::{Capacity, Cause, Error, Outage, Preempted, Shortfall, Verdict, impact};
 use tepui_core::ids::{AgentId, FrameworkId};
 use tepui_core::words::some_of;
 use tepui_export::{Export, Framework, Gap, Jobs, Task};
 use tepui_jobs::Job;
-use tepui_services::{AppChange, Change, Mode, PathId};
 
 /// The planner's step limit. It is far below the default, because a request is waiting for the
 /// result.
@@ -438,7 +438,7 @@ fn of_change(
     otherwise: fn(&[Shortfall]) -> String,
 ) -> Result<RoomAnswer, Failure> {
     let prediction = match capacity.predict(scheduler, change, true) {
-        Err(Error::Refused(tepui_services::Error::TooManyDeployments(most))) => {
+        Err(Error::Refused(tepui_apps::Error::TooManyDeployments(most))) => {
             let sentence = format!(
                 "Does not fit now: the scheduler allows {} at once. Wait until one finishes.",
                 counted(most, "deployment")

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::mem::discriminant;
-use tepui_services::App;
+use tepui_apps::App;
 use tepui_workload::Conventions;
 
 /// The settings whose keys the user chooses.

@@ -3,11 +3,11 @@
 
 use super::Change;
 use serde_json::{Value, json};
+use tepui_apps::Problem;
 use tepui_core::time::Wall;
 use tepui_documents::{Kind, find_unknown_keys};
 use tepui_formats::chronos;
 use tepui_formats::short::{self, key_name};
-use tepui_services::Problem;
 
 impl Change {
     /// The unknown and the ignored keys of the change's definition. Each message consists of

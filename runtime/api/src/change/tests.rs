@@ -2,7 +2,7 @@ use super::differences::{in_words, of_apps};
 use crate::error::ErrorCode;
 use crate::schedulers::Reply;
 use serde_json::{Value, json};
-use tepui_services::App;
+use tepui_apps::App;
 
 fn app(keys: &Value) -> Value {
     let mut app = json!({ "id": "/web", "cmd": "x" });

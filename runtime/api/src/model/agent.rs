@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
-use tepui_services::{PathId, UNSIZED_MIB};
+use tepui_apps::{PathId, UNSIZED_MIB};
 
 /// The measured usage of one agent's executors and their tasks, by framework and executor id.
 pub type Measured = BTreeMap<(Arc<str>, Arc<str>), Amounts>;

@@ -2,7 +2,7 @@ use super::{
     Agent, AgentState, AgentWait, Amounts, Claim, Duplicate, Event, Framework, FrameworkState,
     Master, Measured, Offer, Release, Role, Tally, Task, TaskState, Tasks, Window,
 };
-use crate::reserve::Reserve;
+use crate::risks::Reserve;
 use crate::time::Moment;
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
@@ -108,7 +108,7 @@ pub struct Cluster {
     pub releases: HashMap<Arc<str>, Release>,
     pub reserve: Reserve,
     /// The notes about the messages that the leader sends.
-    pub notify_notes: Vec<crate::faults::Fault>,
+    pub notify_notes: Vec<crate::problems::Fault>,
     /// One message for each libmesos scheduler that is being refused, with the reason.
     pub refused_drivers: Vec<String>,
     pub agent_wait: Option<AgentWait>,

@@ -60,7 +60,9 @@ fn schema(path: &str, name: &str) -> Value {
         ("apps", "volumes") | (_, "keep_deactivated" | "named") => json!({ "type": "boolean" }),
         // Any value sets these, even `false`.
         (_, "refused" | "mark_gone") => json!({ "type": "string", "enum": ["true"] }),
-        (_, "also") => json!({ "type": "string", "enum": [crate::faults::notes::OFFERS_HOARDED] }),
+        (_, "also") => {
+            json!({ "type": "string", "enum": [crate::problems::notes::OFFERS_HOARDED] })
+        }
         (_, "range") => json!({ "type": "string", "enum": ["hour", "day"] }),
         (_, "span") => json!({ "type": "string", "enum": ["hour", "day", "week"] }),
         ("act", "agent" | "task" | "offer" | "machine") | (_, "start_empty") => {

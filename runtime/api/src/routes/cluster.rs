@@ -2,10 +2,10 @@
 
 use super::Streamed;
 use crate::answer::{Context, Given, Need, Refusal, Stop};
-use crate::faults::notes::{NOTES, OFFERS_HOARDED};
-use crate::faults::{self, Fault};
 use crate::model::{Event, Window};
-use crate::reserve::{self, Risks};
+use crate::problems::notes::{NOTES, OFFERS_HOARDED};
+use crate::problems::{self, Fault};
+use crate::risks::{self, Risks};
 use crate::schedulers::{Survey, absent_schedulers, is_early};
 use crate::view::{
     self, AgentDetail, AgentRow, ClaimRow, Fit, FrameworkDetail, FrameworkRow, List, Masters,
@@ -29,15 +29,15 @@ pub enum Capacity {
 /// Monitoring tools read this, so it does not wait for the schedulers.
 pub fn overview(context: &Context<'_>) -> Result<Overview, Stop> {
     let mut view = view::overview(context.cluster, context.request.now);
-    faults::merge(&mut view.faults);
+    problems::merge(&mut view.faults);
     Ok(view)
 }
 
 pub fn faults(context: &Context<'_>) -> Result<Vec<Fault>, Stop> {
     let now = context.request.now;
-    let mut faults = faults::find(context.cluster, now);
+    let mut faults = problems::find(context.cluster, now);
     if context.parameters.get("also") == OFFERS_HOARDED {
-        faults.extend(faults::sharing::hoarders(context.cluster, now));
+        faults.extend(problems::sharing::hoarders(context.cluster, now));
     }
     Ok(faults)
 }
@@ -75,7 +75,7 @@ pub fn search(context: &Context<'_>) -> Result<Search, Stop> {
 }
 
 pub fn help(_: &Context<'_>) -> Result<Meanings, Stop> {
-    Ok(faults::meanings().chain(NOTES.iter().copied()).collect())
+    Ok(problems::meanings().chain(NOTES.iter().copied()).collect())
 }
 
 /// What a request for `why` asks about.
@@ -181,7 +181,7 @@ pub fn claims(context: &Context<'_>) -> Result<List<ClaimRow>, Stop> {
 }
 
 pub fn risks(context: &Context<'_>) -> Result<Risks, Stop> {
-    Ok(reserve::risks(context.cluster))
+    Ok(risks::risks(context.cluster))
 }
 
 pub fn maintenance(context: &Context<'_>) -> Result<List<Window>, Stop> {

@@ -27,13 +27,13 @@ pub use route::{Handler, Method, Route, Scope, Streamed, methods};
 
 use crate::act::Preview;
 use crate::answer::{Entry, Text, json};
-use crate::faults::Fault;
 use crate::log::Log;
 use crate::model::{Event, Window};
 #[cfg(test)]
 use crate::openapi;
-use crate::reserve::Risks;
+use crate::problems::Fault;
 use crate::rights::Verb;
+use crate::risks::Risks;
 use crate::schedulers::Domains;
 use crate::schedulers::network::{Account, BackupPlace, Balancers, Network};
 use crate::schedulers::operations::OperationData;

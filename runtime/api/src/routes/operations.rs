@@ -14,7 +14,7 @@ use crate::schedulers::{Api, Call, Calls, Connection, Reply};
 use crate::view::{self, List, OperationRow};
 use serde::{Deserialize, Serialize};
 use tepui_core::procedure::ProcedureId;
-use tepui_core::registry::SCHEDULERS_MAX;
+use tepui_core::settings::SCHEDULERS_MAX;
 
 /// One page of the operations.
 #[derive(Debug, Serialize)]

@@ -13,7 +13,7 @@ use crate::schedulers::{
     short_version,
 };
 use serde_json::{Value, json};
-use tepui_services::DataFate;
+use tepui_apps::DataFate;
 
 const VERSION: &str = "2026-12-17T13:58:00.000Z";
 const EARLIER: &str = "2026-12-09T09:30:00.000Z";
@@ -83,7 +83,7 @@ fn definition(id: &str, version: &str) -> Option<Value> {
     ask(&question).map(Value::Object)
 }
 
-fn read(definition: &Value) -> Option<tepui_services::App> {
+fn read(definition: &Value) -> Option<tepui_apps::App> {
     let mut app = tepui_formats::apps(definition).ok()?.pop()?;
     app.normalise();
     Some(app)

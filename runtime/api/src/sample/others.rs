@@ -13,7 +13,7 @@ pub fn add_masters(cluster: &mut Cluster, size: Size) {
     } else {
         3
     };
-    cluster.about.quorum = tepui_core::log::quorum(count as usize) as u32;
+    cluster.about.quorum = tepui_core::ballot::quorum(count as usize) as u32;
     if count == 1 {
         cluster.about.here = Arc::from("1");
         cluster.about.leader = Some(Arc::from("1"));

@@ -11,13 +11,13 @@ use crate::schedulers::{Call, ListApps, Reply, ShowGroup};
 use crate::time::{DAY, Moment};
 use serde_json::json;
 use std::sync::Arc;
-use tepui_core::ids::AgentId;
-use tepui_core::procedure::Kind;
-use tepui_core::time::Wall;
-use tepui_services::{
+use tepui_apps::{
     PathId, PlanWarning, PlannedCopy, ReplacedVolume, VolumeCondition, VolumeCopy, VolumeEffect,
     VolumePlan,
 };
+use tepui_core::ids::AgentId;
+use tepui_core::procedure::Kind;
+use tepui_core::time::Wall;
 use tepui_workload::Agent;
 
 const BASIS: &str = "00000000000000b1";

@@ -7,7 +7,7 @@ use super::{Autoscale, Container, FailedDeployment, Rollout, Volume};
 use super::{DataWarning, RoutingAlert, VolumeAlert};
 use super::{Scheduler, counted};
 use crate::answer::Refusal;
-use crate::faults::Severity;
+use crate::problems::Severity;
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -6,9 +6,9 @@ use super::{Connection, Rows, Stop, Wanted, absolute};
 use crate::answer::Refusal;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+use tepui_apps::Definition;
 use tepui_documents::REDUNDANT_APP_KEYS;
 use tepui_formats::marathon::write::{app, object, pod};
-use tepui_services::Definition;
 
 /// An item of a list of apps or jobs that was requested with `definitions=true`.
 #[derive(Debug, Serialize, Deserialize)]

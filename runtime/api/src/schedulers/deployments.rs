@@ -6,7 +6,7 @@ use super::{App, Connection, Notices, Progress, Rollout, Rows, Stop, Wanted};
 use crate::query::start;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use tepui_services::{ActionKind, DeploymentView, PathId};
+use tepui_apps::{ActionKind, DeploymentView, PathId};
 
 /// The maximum number of deployments listed, and of apps listed per deployment.
 const LISTED_MAX: usize = 50;
@@ -175,7 +175,7 @@ impl Deployment {
     }
 }
 
-fn purpose(plan: &tepui_services::Deployment) -> String {
+fn purpose(plan: &tepui_apps::Deployment) -> String {
     // Use only the first action of each app to describe the deployment. A new app is started and
     // then scaled, and should count as started.
     let mut first: BTreeMap<&PathId, ActionKind> = BTreeMap::new();

@@ -2,8 +2,8 @@
 
 use super::survey::listed;
 use super::{Api, Scheduler, with_query};
-use crate::faults::{Fault, JOB_FAILED};
 use crate::link;
+use crate::problems::{Fault, JOB_FAILED};
 use crate::query::start;
 use serde::{Deserialize, Serialize};
 

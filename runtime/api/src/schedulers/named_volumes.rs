@@ -2,8 +2,8 @@
 
 use super::storage::{self, Backup};
 use super::{Scheduler, absolute};
-use crate::faults::Fault;
-use crate::faults::notes::VOLUME_UNUSED;
+use crate::problems::Fault;
+use crate::problems::notes::VOLUME_UNUSED;
 use crate::query::start;
 use crate::rights::Object;
 use crate::text::{counted, mib};

@@ -2,8 +2,8 @@
 
 use super::report::report;
 use super::{Api, AppsWithAlerts, counted};
-use crate::faults::{Fault, Severity};
 use crate::link;
+use crate::problems::{Fault, Severity};
 use crate::query::start;
 use crate::text::shortened;
 use crate::time::Moment;
@@ -180,7 +180,7 @@ pub(crate) fn faults(alerts: &[RoutingAlert], scheduler: &str) -> Vec<Fault> {
             if let Some(app) = &alert.app {
                 text = format!("App {}: {text}", start(app, 100));
                 fault = fault.about(Api::Marathon, scheduler, app);
-                // Use a distinct URL, or `faults::merge` would treat this as a duplicate of the
+                // Use a distinct URL, or `problems::merge` would treat this as a duplicate of the
                 // app's failures.
                 fault.page += ANCHOR;
             }

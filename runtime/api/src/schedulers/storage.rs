@@ -5,7 +5,7 @@ use super::protocol::Question;
 use super::report::report;
 use crate::time::{Moment, span};
 use serde::{Deserialize, Serialize};
-use tepui_services::{BackupOrigin, Repository};
+use tepui_apps::{BackupOrigin, Repository};
 
 /// Asks for the volumes that the caller may see.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -205,8 +205,8 @@ report! {
     }
 }
 
-impl From<&tepui_services::Backup> for Backup {
-    fn from(backup: &tepui_services::Backup) -> Backup {
+impl From<&tepui_apps::Backup> for Backup {
+    fn from(backup: &tepui_apps::Backup) -> Backup {
         let origin = match backup.origin {
             BackupOrigin::Scheduled => "scheduled",
             BackupOrigin::Manual => "manual",

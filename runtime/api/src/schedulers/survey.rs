@@ -10,8 +10,8 @@ use super::volumes::{
 use super::{Api, App, Calls, Connection, Job, Rollout, Rows, Stop, Wanted};
 use super::{Extras, apps, counted, instant, jobs};
 use crate::answer::{Context, Refusal};
-use crate::faults::notes::{APP_HINT, RESTORE_TESTED, VOLUME_REPLACED};
-use crate::faults::{
+use crate::problems::notes::{APP_HINT, RESTORE_TESTED, VOLUME_REPLACED};
+use crate::problems::{
     self, APP_DEPLOYMENT_FAILED, APP_FAILS, APP_SHORT, Fault, JOB_FAILED, Severity,
 };
 use crate::query::start;
@@ -166,8 +166,8 @@ impl Survey {
             rows.report(view);
         }
         view.notes
-            .extend(faults::operations::notes(&self.operations, now));
-        faults::merge(&mut view.faults);
+            .extend(problems::operations::notes(&self.operations, now));
+        problems::merge(&mut view.faults);
     }
 }
 
@@ -269,9 +269,9 @@ impl Rows<App> {
             fault.page = named_volumes::page(&self.scheduler, name);
             fault.command[0] = String::from("volumes");
         } else {
-            // Use a distinct URL, or `faults::merge` would treat this as a duplicate of the app's
+            // Use a distinct URL, or `problems::merge` would treat this as a duplicate of the app's
             // failures.
-            fault.page += faults::VOLUMES_ANCHOR;
+            fault.page += problems::VOLUMES_ANCHOR;
         }
         fault
     }

@@ -1,5 +1,5 @@
-use crate::faults::{self, Fault};
 use crate::model::{AgentState, Amounts, Cluster, Event, TaskState};
+use crate::problems::{self, Fault};
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -93,12 +93,12 @@ pub fn overview(cluster: &Cluster, now: Moment) -> Overview {
             answering: voting.clone().filter(|master| master.answers).count(),
             voting: voting.count(),
         },
-        faults: faults::find(cluster, now),
+        faults: problems::find(cluster, now),
         notes: [
-            faults::operations::notes(&cluster.operations, now),
-            faults::notes::find(cluster),
-            faults::sharing::notes(cluster, now),
-            crate::reserve::notes(cluster),
+            problems::operations::notes(&cluster.operations, now),
+            problems::notes::find(cluster),
+            problems::sharing::notes(cluster, now),
+            crate::risks::notes(cluster),
         ]
         .concat(),
         resources: Resources::of(cluster),

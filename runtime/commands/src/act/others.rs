@@ -6,7 +6,7 @@ use crate::failure::Failure;
 use crate::find::{exactly_one, nothing};
 use crate::list::{ListRequest, first, term};
 use crate::session::Session;
-use crate::things::{frameworks, tasks};
+use crate::show::{frameworks, tasks};
 use clap::Args;
 use tepui_api::act::{Act, TaskName};
 use tepui_api::view::OfferRow;

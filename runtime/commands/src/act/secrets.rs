@@ -18,10 +18,10 @@ use std::time::Duration;
 use tepui_api::schedulers::queue::{Submission, UNFINISHED};
 use tepui_api::schedulers::{App, Job, Rows};
 use tepui_api::time::Moment;
+use tepui_apps::ACME_SECRET_PREFIX;
 use tepui_core::access::{Action, Object, Rights, SECRET_BYTES_MAX, check_secret_name};
 use tepui_security::api::{WHOAMI, Whoami};
 use tepui_security::secrets::{self as api, List};
-use tepui_services::ACME_SECRET_PREFIX;
 
 const OPEN: &str = "This cluster is insecure: every caller that it admits can read its \
                     secrets by running a task.";

@@ -5,7 +5,7 @@ use super::steps::{consents, done};
 use super::{Consent, description, would};
 use crate::failure::{Failure, code};
 use crate::session::Session;
-use crate::things::schedulers::Scheduler;
+use crate::show::schedulers::Scheduler;
 use std::time::Duration;
 use tepui_api::act::Preview;
 use tepui_api::change::{Change, Done, Planned};

@@ -1,14 +1,14 @@
 //! Finds the task that the user specified, and its container.
 
 use super::super::leader_page;
-use crate::things::instances::{is_of_app, is_of_job, is_short_for, label};
+use crate::show::instances::{is_of_app, is_of_job, is_short_for, label};
 use serde::Deserialize;
 use tepui_api::encoded;
+use tepui_apps::SCRATCH_MARK;
 use tepui_core::ids::AgentId;
 use tepui_mesos::v1::ContainerId;
 use tepui_process::cli::report;
 use tepui_process::net::find::Masters;
-use tepui_services::SCRATCH_MARK;
 
 /// The maximum number of tasks listed for an ambiguous name.
 const LISTED_MAX: usize = 10;

@@ -3,8 +3,8 @@
 use super::source::Line;
 use crate::failure::Failure;
 use crate::session::Session;
+use crate::show::instances::{abbreviated, label};
 use crate::text::{Tone, plain, plain_line, toned, width};
-use crate::things::instances::{abbreviated, label};
 use std::collections::HashSet;
 use tepui_api::time::{DAY, Moment};
 use tepui_api::view::TaskRow;

@@ -4,7 +4,7 @@ use crate::failure::Failure;
 use crate::files::explained;
 use crate::find::short;
 use crate::session::{Session, encoded};
-use crate::things::tasks::path;
+use crate::show::tasks::path;
 use tepui_api::Text;
 use tepui_api::time::Moment;
 use tepui_api::view::TaskRow;

@@ -4,7 +4,7 @@ use crate::failure::Failure;
 use crate::list::{Format, Kind, ListRequest, first, write_rows};
 use crate::logs;
 use crate::session::Session;
-use crate::things::{agents, frameworks, offers, roles, tasks};
+use crate::show::{agents, frameworks, offers, roles, tasks};
 use crate::world::Environment;
 use serde::de::DeserializeOwned;
 use tepui_api::view::TaskRow;

@@ -276,7 +276,7 @@ fn a_master_that_has_just_started_is_given_time() {
 fn a_note_of_a_later_release_does_not_fail_a_check() {
     let mut place = Place::new(Size::Well);
     let before = place.run(&["check"]).out;
-    let note = tepui_api::faults::Fault::warning("later", "Something new", &["status"]);
+    let note = tepui_api::problems::Fault::warning("later", "Something new", &["status"]);
     place.fake.cluster.notify_notes.push(note);
     let after = place.run(&["check"]).out;
     assert_eq!(after.lines().next(), before.lines().next());

@@ -194,7 +194,7 @@ fn hostile_names_are_not_completed() {
 /// The path of the `offline` example, which is built together with the tests.
 fn program() -> PathBuf {
     let test = std::env::current_exe().expect("the path of this test");
-    tepui_check::build_directory(&test).join("examples/offline")
+    tepui_needs::build_directory(&test).join("examples/offline")
 }
 
 #[test]
@@ -243,7 +243,7 @@ fn a_real_fish_completes_words() {
         .env("HOME", directory.path())
         .output();
     let Ok(ran) = ran else {
-        return tepui_check::skip("fish is not installed");
+        return tepui_needs::skip("fish is not installed");
     };
     assert_eq!(
         String::from_utf8_lossy(&ran.stdout),

@@ -9,7 +9,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use tepui_services::balancer_labels::is_word;
+use tepui_apps::balancer_labels::is_word;
 
 /// The empty directory that distributions create for HAProxy's `chroot`.
 const PACKAGED_CHROOT: &str = "/var/lib/haproxy";
@@ -165,7 +165,7 @@ mod tests {
     #[test]
     fn the_default_is_a_user_that_haproxy_can_become() {
         if !geteuid().is_root() {
-            return tepui_check::skip("needs root");
+            return tepui_needs::skip("needs root");
         }
         let named = |name: &str| Account::named(name).ok().filter(|_| name == "nobody");
         assert_eq!(choose(true, named).unwrap().user, "nobody");

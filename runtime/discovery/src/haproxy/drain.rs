@@ -8,7 +8,7 @@ use crate::catalog::{App, Snapshot, Task};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
-use tepui_services::DRAIN_TIMEOUT_MAX;
+use tepui_apps::DRAIN_TIMEOUT_MAX;
 
 /// The wait for an app without `drainSeconds`. The scheduler waits 30 seconds for a confirmation.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(25);

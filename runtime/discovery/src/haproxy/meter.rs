@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_services::balancer_labels::is_word;
+use tepui_apps::balancer_labels::is_word;
 use tepui_spawn::SpawnBoxed;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;

@@ -38,7 +38,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use template::Template;
-use tepui_services::PortList;
+use tepui_apps::PortList;
 use tokio::time::{sleep, timeout};
 use version::Features;
 use waiting::WaitingRooms;

@@ -5,9 +5,10 @@
 use libfuzzer_sys::fuzz_target;
 use std::sync::LazyLock;
 use tepui_core::message::{agent, executor, hello, scheduler};
-use tepui_core::registry::Batch;
+use tepui_core_master::registry::Batch;
 use tepui_core::wire::{self, Format};
-use tepui_core::{agent as agents, log, scheduler as schedulers};
+use tepui_core::{agent as agents, scheduler as schedulers};
+use tepui_core_master::log;
 
 static FORMER: LazyLock<Format> = LazyLock::new(Format::former);
 

@@ -5,7 +5,7 @@ use crate::http::masters::Masters;
 use std::future::pending;
 use std::time::Duration;
 use tepui_core::ids::MasterId;
-use tepui_core::master::MasterNode;
+use tepui_core_master::MasterNode;
 use tepui_process::driver::Handle;
 
 /// The pause between two comparisons of `--masters` with the membership in the log.

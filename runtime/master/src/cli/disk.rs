@@ -3,7 +3,7 @@
 use super::saved;
 use std::path::Path;
 use std::sync::Arc;
-use tepui_core::log::{Damage, Recovered, Write};
+use tepui_core_master::log::{Damage, Recovered, Write};
 use tepui_process::cli::Failure;
 use tepui_process::disk::replaced::Content;
 use tepui_process::disk::{DiskError, Marks, ReplacedFile, Wal, WalContents, version_1};
@@ -46,7 +46,7 @@ pub(super) fn open(
     });
     recovered.snapshot = match content {
         Content::Missing => None,
-        Content::Whole(payload) => match version_1::master_write(&payload) {
+        Content::Whole(payload) => match super::version_1::master_write(&payload) {
             Ok(Write::Snapshot(snapshot)) => Some(*snapshot),
             Ok(_) => {
                 let path = path.display();
@@ -97,7 +97,7 @@ pub fn records(found: &WalContents) -> Result<Recovered, Failure> {
 }
 
 fn decode(payload: &[u8], index: usize) -> Result<Write, Failure> {
-    version_1::master_write(payload).map_err(|error| {
+    super::version_1::master_write(payload).map_err(|error| {
         // The checksum is correct, so the record is not damaged: a different build wrote it.
         // Copying the log from another master would not help.
         let why = format!("record {index} of the journal cannot be read: {error}");

@@ -87,7 +87,7 @@ impl Flags {
                 self.id, self.id
             )));
         };
-        let majority = tepui_core::log::quorum(members.len());
+        let majority = tepui_core::ballot::quorum(members.len());
         if let Some(quorum) = self.quorum.filter(|quorum| *quorum != majority) {
             return Err(Failure::usage(format!(
                 "--quorum={quorum} does not fit {}: leave it out or set it to {majority}",

@@ -14,6 +14,7 @@ mod secure;
 mod serve;
 mod texts;
 mod tuning;
+pub mod version_1;
 mod waits;
 mod whitelist;
 
@@ -29,10 +30,10 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tepui_core::allocator::AgentOrder;
 use tepui_core::ids::MasterId;
-use tepui_core::log::Recovered;
-use tepui_core::master::Config;
 use tepui_core::model::{Domain, HOLD_FOR_MAX, MasterInfo};
 use tepui_core::rng::Rng;
+use tepui_core_master::Config;
+use tepui_core_master::log::Recovered;
 use tepui_mesos::duration;
 use tepui_process::cli::flags::{EndWithParent, Listen, Logging, WireVersion, domain};
 use tepui_process::cli::limits::Limits;
@@ -274,7 +275,7 @@ impl Flags {
             id: MasterId(member.id),
             address: member.address,
         });
-        let wrong = |error: tepui_core::master::ConfigError| Failure::usage(error.to_string());
+        let wrong = |error: tepui_core_master::ConfigError| Failure::usage(error.to_string());
         let mut config = Config::new(MasterId(self.id), members.collect()).map_err(wrong)?;
         let leading = &mut config.leading;
         let set = |place: &mut Duration, flag: Option<Duration>| *place = flag.unwrap_or(*place);

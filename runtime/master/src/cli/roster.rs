@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
-use tepui_core::master::MasterNode;
+use tepui_core_master::MasterNode;
 use tepui_process::cli::Failure;
 use tepui_process::disk::replaced;
 use tepui_process::driver::Handle;
@@ -147,7 +147,7 @@ impl Flags {
         // This master's address may have changed since the last start.
         roster.masters.insert(id, registrar.me);
         let list = roster.list();
-        let majority = tepui_core::log::quorum(roster.masters.len());
+        let majority = tepui_core::ballot::quorum(roster.masters.len());
         tracing::info!("this is master {id} of {list}");
         if self.quorum.is_some_and(|quorum| quorum != majority) {
             tracing::warn!("set --quorum={majority}: only 'tepui masters' changes the masters");

@@ -5,13 +5,13 @@ use super::{Flags, agreement, owner};
 use crate::counters::Counters;
 use crate::host_services::AssignmentReader;
 use crate::http;
+use crate::http::api::next_change::RegistryVersion;
+use crate::http::api::{Mirror, Unexplained, absence};
 use crate::http::leader::Leader;
 use crate::http::operator::{Events, Requests};
 use crate::http::registry_size::RegistrySize;
 use crate::http::scheduler::libprocess::Translator;
 use crate::http::scheduler::{SchedulerHttp, Streams};
-use crate::http::ui::next_change::RegistryVersion;
-use crate::http::ui::{Mirror, Unexplained, absence};
 use crate::node::{MasterPeers, MasterPorts, NewestLinks, Wakers, forward_broken};
 use crate::occupants::Occupants;
 use crate::peers::{Connections, PeerGuard};
@@ -20,8 +20,8 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use tepui_core::durable::WriteSequence;
 use tepui_core::ids::MasterId;
-use tepui_core::log;
-use tepui_core::master::{Config, Input, MasterNode};
+use tepui_core_master::log;
+use tepui_core_master::{Config, Input, MasterNode};
 use tepui_process::cli::mesos_files::MesosFiles;
 use tepui_process::cli::process::{Signals, WorkDirLock};
 use tepui_process::cli::{Failure, exposure};
@@ -112,7 +112,7 @@ async fn serve(
     let recording = (flags.recording).of("master", format!("master-{}", flags.id), &flags.work_dir);
     let mut node_loop = NodeLoop::built(Tapped::new(ports, recording), |fx| {
         let mut node = MasterNode::recover(config, &rng, clock.now(), recovered, fx);
-        tepui_recorder::read_through_tape(&mut node);
+        tepui_master_recorder::read_through_tape(&mut node);
         // The cluster's id is sent to the other masters, so set it before the first connection
         // opens.
         cluster.set(node.log().membership().cluster_id());
@@ -289,7 +289,7 @@ fn served(
     let router = gate
         .with_routes(http::needs::pages())
         .guard(router, http::needs::need)
-        .layer(axum::middleware::from_fn(http::ui::errors::as_json));
+        .layer(axum::middleware::from_fn(http::api::errors::as_json));
     Ok((flags.limits.serve(router, flags.guard()?), translator))
 }
 

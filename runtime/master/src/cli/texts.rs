@@ -5,7 +5,7 @@ use super::Flags;
 use crate::http::operator::events::LISTENERS_MAX;
 use std::collections::BTreeMap;
 use tepui_core::allocator::Options;
-use tepui_core::master::Config;
+use tepui_core_master::Config;
 use tepui_mesos::duration;
 
 /// Flags of the Mesos master that cannot be set in Tepui, each with the fixed value that describes
@@ -73,7 +73,7 @@ fn given(flags: &Flags) -> BTreeMap<String, String> {
     set("work_dir", flags.work_dir.display().to_string());
     set(
         "quorum",
-        tepui_core::log::quorum(flags.masters.len()).to_string(),
+        tepui_core::ballot::quorum(flags.masters.len()).to_string(),
     );
     let level = flags.logging.logging_level.to_ascii_uppercase();
     set("logging_level", level);

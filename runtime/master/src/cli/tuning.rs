@@ -2,8 +2,8 @@
 
 use clap::Args;
 use std::time::Duration;
-use tepui_core::master::Config;
-use tepui_core::master::leading::RateLimit;
+use tepui_core::settings::RateLimit;
+use tepui_core_master::Config;
 use tepui_mesos::duration;
 
 /// The core's default timeouts for elections are multiplied by this, because real hosts stall

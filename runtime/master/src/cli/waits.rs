@@ -2,7 +2,7 @@
 
 use clap::Args;
 use std::time::Duration;
-use tepui_core::master::leading::Config;
+use tepui_core_master::leading::Config;
 use tepui_mesos::duration;
 
 /// The value of a flag that is a duration, or `none`.

@@ -8,8 +8,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_core::master::leading::Whitelist;
-use tepui_core::master::{Input, MasterNode};
+use tepui_core_master::leading::Whitelist;
+use tepui_core_master::{Input, MasterNode};
 use tepui_process::cli::Failure;
 use tepui_process::driver::Handle;
 

@@ -302,7 +302,7 @@ mod tests {
                 id: tepui_core::ids::MasterId(1),
                 address: String::new(),
             },
-            ballot: tepui_core::log::Ballot::NONE,
+            ballot: tepui_core::ballot::Ballot::NONE,
         };
         frameworks.nameless.insert(peer);
         frameworks.sent(peer, &subscribed);

@@ -5,11 +5,11 @@ use super::timing::Timings;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Instant;
 use tepui_core::ids::{FrameworkId, Peer, TaskId};
-use tepui_core::master::leading::{self, Probe};
-use tepui_core::master::{MasterNode, Notice};
 use tepui_core::message::scheduler::Call;
 use tepui_core::model::{OperationState, TaskState};
 use tepui_core::time::{Now, Time};
+use tepui_core_master::leading::{self, Probe};
+use tepui_core_master::{MasterNode, Notice};
 use tepui_process::histogram::{ALLOCATION, INPUT, REGISTRY_STORE, TASK_LAUNCH};
 
 /// The maximum number of launches that are timed at once. Further ones are not measured.
@@ -190,7 +190,7 @@ impl LeaderStatistics {
         // Compute when the write began: the registrar only stores the time at which it gives up.
         let given_up_at = node
             .registrar()
-            .and_then(tepui_core::registry::Registrar::deadline);
+            .and_then(tepui_core_master::registry::Registrar::deadline);
         self.storing_since =
             given_up_at.map(|at| Time::ZERO + at.since(Time::ZERO + store_timeout));
         let Some(leading) = node.leading() else {

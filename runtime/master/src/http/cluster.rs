@@ -7,10 +7,10 @@
 use super::roles::RoleSums;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use tepui_core::ids::{AgentId, FrameworkId, MasterId};
-use tepui_core::master::leading::{AgentPart, FrameworkPart, Snapshot};
+use tepui_core::model::OperatorState;
 use tepui_core::model::{ExecutorInfo, MasterInfo, TaskState};
-use tepui_core::registry::OperatorState;
 use tepui_core::resources::{Resources, Role};
+use tepui_core_master::leading::{AgentPart, FrameworkPart, Snapshot};
 
 /// A snapshot of the leader's state, with the usage totals of each agent and framework.
 #[derive(Clone, Debug)]

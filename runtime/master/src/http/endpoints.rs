@@ -1,7 +1,7 @@
 //! The HTTP endpoints of a master.
 
 use super::master::MasterHttp;
-use super::{classic, masters, operator, ui};
+use super::{api, masters, mesos, operator};
 use axum::extract::State;
 use axum::response::Response;
 use axum::routing::get;
@@ -16,7 +16,7 @@ pub fn of_master(master: &MasterHttp) -> Routes {
         .route("/debug/invariants", get(check))
         .with_state(master.clone())
         .merge(operator::router(master.clone()))
-        .merge(classic::router(master))
+        .merge(mesos::router(master))
         .merge(super::export::router(master.clone()))
         .merge(super::host_addresses::router(master.clone()))
         .merge(masters::router(master.clone()))
@@ -24,7 +24,7 @@ pub fn of_master(master: &MasterHttp) -> Routes {
         .merge(crate::secrets::router(master.clone()))
         .merge(crate::backups::router(master.clone()))
         .merge(crate::notify::router(master.clone()))
-        .merge(ui::router(master.clone()))
+        .merge(api::router(master.clone()))
         .map(|router| router.fallback(async || not_found()))
 }
 

@@ -9,10 +9,11 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use tepui_core::access::{Action, Object};
 use tepui_core::model::{FrameworkInfo, TaskInfo};
-use tepui_export::{PATH, Source, Viewer};
+use tepui_export::{PATH, Viewer};
 use tepui_http::server::Routes;
 use tepui_process::access::Caller;
 use tepui_process::http::ending;
+use tepui_snapshot::Source;
 
 /// Decides which parts of a cluster's export a caller may see, based on the caller's permissions.
 pub struct Reader<'a>(pub &'a Caller);

@@ -4,8 +4,8 @@
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use std::sync::Arc;
-use tepui_core::master::MasterNode;
 use tepui_core::model::MasterInfo;
+use tepui_core_master::MasterNode;
 use tokio::sync::watch;
 
 /// Which master leads, as seen from this master.

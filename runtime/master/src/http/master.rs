@@ -1,21 +1,21 @@
 //! The state that all HTTP endpoints of a master share.
 
+use super::api::Mirror;
+use super::api::next_change::RegistryVersion;
 use super::cluster::Cluster;
 use super::leader::{Leader, LeaderView, to_leader};
 use super::operator::events::Events;
 use super::operator::requests::Requests;
 use super::registry_size::RegistrySize;
-use super::ui::Mirror;
-use super::ui::next_change::RegistryVersion;
 use crate::counters::Counters;
 use axum::response::Response;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
-use tepui_core::log::ChangeState;
-use tepui_core::master::MasterNode;
-use tepui_core::master::leading::Snapshot;
-use tepui_core::registry::OperatorState;
+use tepui_core::model::OperatorState;
+use tepui_core_master::MasterNode;
+use tepui_core_master::leading::Snapshot;
+use tepui_core_master::log::ChangeState;
 use tepui_process::access::Caller;
 use tepui_process::driver::{Clock, Handle};
 use tepui_process::http::body::Bodies;
@@ -47,7 +47,7 @@ pub struct MasterHttp {
     /// The current leader.
     pub leader: Leader,
     /// Tracks which masters respond while there is no leader.
-    pub absence: super::ui::absence::Absence,
+    pub absence: super::api::absence::Absence,
     /// Information about this master that is fixed at its start, such as its flags.
     pub about: Arc<About>,
     /// Counters for the metrics.

@@ -1,6 +1,6 @@
 //! What a master serves: Mesos' v1 APIs, its classic endpoints, and the web UI.
 
-pub mod classic;
+pub mod api;
 pub mod cluster;
 pub mod endpoints;
 pub mod export;
@@ -8,10 +8,10 @@ pub mod host_addresses;
 pub mod leader;
 pub mod master;
 pub mod masters;
+pub mod mesos;
 pub mod needs;
 pub mod operator;
 pub mod registry_size;
 pub mod roles;
 pub mod scheduler;
-pub mod ui;
 pub mod visible;

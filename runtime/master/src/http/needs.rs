@@ -1,7 +1,7 @@
 //! What each route of a master requires of its caller. Routes that are not listed here are
 //! restricted to administrators: the registry, everything below `/debug`, and every new route.
 
-use super::classic::metrics::METRICS;
+use super::mesos::metrics::METRICS;
 use axum::http::Method;
 use axum::http::request::Parts;
 use tepui_api::routes::{Access, LOCAL_ROUTES, PREFIX, ROUTES, methods};

@@ -6,10 +6,10 @@ use super::roles;
 use std::collections::HashMap;
 use std::sync::Arc;
 use tepui_core::access::{Action, Object, Rights};
-use tepui_core::master::leading::{AgentPart, Leading, MaintenanceStatus, Snapshot};
+use tepui_core::model::OperatorState;
 use tepui_core::model::{AgentInfo, FrameworkInfo, TaskInfo};
-use tepui_core::registry::OperatorState;
 use tepui_core::resources::{Resource, Resources, Role};
+use tepui_core_master::leading::{AgentPart, Leading, MaintenanceStatus, Snapshot};
 use tepui_process::access::Caller;
 use tepui_process::access::objects::{Owner, roles_of};
 

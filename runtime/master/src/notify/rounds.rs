@@ -1,16 +1,16 @@
 //! The loop in which a master checks the cluster, and sends what is due.
 
 use super::{Term, change, note, reach, send_all, stored};
+use crate::http::api::{absence, problems};
 use crate::http::leader::LeaderView;
 use crate::http::master::MasterHttp;
-use crate::http::ui::{absence, problems};
 use axum::body::Bytes;
 use axum::http::{Request, header};
 use http_body_util::Full;
 use std::time::Duration;
-use tepui_api::faults::notes::{NOTIFY_FAILS, NOTIFY_SILENCED, UNCHECKED};
-use tepui_api::faults::scheduled::Unread;
-use tepui_api::faults::{self, Fault, NO_LEADER, Severity};
+use tepui_api::problems::notes::{NOTIFY_FAILS, NOTIFY_SILENCED, UNCHECKED};
+use tepui_api::problems::scheduled::Unread;
+use tepui_api::problems::{self as faults, Fault, NO_LEADER, Severity};
 use tepui_api::time::Moment;
 use tepui_api::{link, view};
 use tepui_core::time::Now;

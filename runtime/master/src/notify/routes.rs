@@ -1,8 +1,8 @@
 //! The routes of [`tepui_notify::api`]. They name no permission, so only administrators pass.
 
 use super::{address, change, cluster_name, send_all, stored};
+use crate::http::api::audit;
 use crate::http::master::MasterHttp;
-use crate::http::ui::audit;
 use crate::secrets::read;
 use axum::body::Body;
 use axum::extract::State;
@@ -10,8 +10,8 @@ use axum::http::request::Parts;
 use axum::routing::{get, post};
 use serde_json::json;
 use std::time::Duration;
-use tepui_api::faults::meanings;
-use tepui_api::faults::notes::UNCHECKED;
+use tepui_api::problems::meanings;
+use tepui_api::problems::notes::UNCHECKED;
 use tepui_api::time::{Moment, span};
 use tepui_core::message::operator::Refusal;
 use tepui_http::notify::Note;

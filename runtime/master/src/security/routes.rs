@@ -1,9 +1,9 @@
 //! The routes of [`tepui_security::api`], and what each needs.
 
 use super::{authority, hosts, tokens};
+use crate::http::api::audit;
 use crate::http::leader::to_leader;
 use crate::http::master::MasterHttp;
-use crate::http::ui::audit;
 use axum::body::{Body, Bytes};
 use axum::extract::{Request, State};
 use axum::http::request::Parts;

@@ -13,6 +13,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
+pub use tepui_core::machine::Driven;
 use tepui_core::machine::Machine;
 use tepui_core::outbox::Outbox;
 use tepui_core::time::{Now, Time};
@@ -31,16 +32,6 @@ const BUSY_MAX: Duration = Duration::from_millis(100);
 
 /// How long a busy node waits for other replicas to answer the heartbeat that it has just sent.
 const ANSWER_TIME: Duration = Duration::from_millis(2);
-
-/// A state machine that the loop can drive.
-pub trait Driven: Machine {
-    /// The maximum number of effects that one input may cause. Exceeding it is a bug, and causes a
-    /// panic.
-    const EFFECTS_MAX: usize;
-
-    /// The input that signals an expired deadline.
-    fn tick() -> Self::Input;
-}
 
 /// Why a node's loop ended.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -13,10 +13,10 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tepui_acme::{Error, Refusal};
+use tepui_apps::Acme;
 use tepui_core::time::Wall;
 use tepui_http::{Failure, Http, Proxies, Request, Timeouts, Url, excerpt};
 use tepui_security::certificates::from_pem;
-use tepui_services::Acme;
 
 /// With its key, a chain of this size stays below the 64 KiB that load balancers accept.
 const RESPONSE_BYTES_MAX: usize = 48 << 10;

@@ -3,9 +3,9 @@
 use instant_acme::CertificateIdentifier;
 use rcgen::{CertificateParams, DistinguishedName};
 use tepui_acme::Certificate;
+use tepui_apps::Validity;
 use tepui_core::time::Wall;
 use tepui_security::certificates::Key;
-use tepui_services::Validity;
 use x509_parser::extensions::{GeneralName, ParsedExtension};
 
 /// Returns a certificate's facts and its `SubjectPublicKeyInfo`, or `None` if it is invalid or not

@@ -13,10 +13,10 @@ use rustls::pki_types::PrivatePkcs8KeyDer;
 use tepui_acme::{
     Authorization, CaCall, Call, Directory, Error, OrderState, OrderStatus, Renewal, Reply,
 };
+use tepui_apps::Services;
 use tepui_http::excerpt;
 use tepui_security::certificates::{Key, from_pem, to_pem};
 use tepui_security::secrets::{ACME_ACCOUNT_SECRET, Value};
-use tepui_services::Services;
 
 const IN_ORDER: &str = "an earlier call of the job has provided this";
 

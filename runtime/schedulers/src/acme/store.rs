@@ -7,11 +7,11 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use tepui_acme::{Certificate, Error};
+use tepui_apps::{ACME_SECRET_PREFIX, Services};
 use tepui_core::access::{NAME_BYTES_MAX, check_secret_name};
 use tepui_http::cluster;
 use tepui_security::certificates::from_pem;
 use tepui_security::secrets::{ACME_ACCOUNT, ACME_ACCOUNT_SECRET, List, SET, Set, Value};
-use tepui_services::{ACME_SECRET_PREFIX, Services};
 
 /// The route from which load balancers also get their certificates.
 const CERTIFICATES: &str = "/security/secrets/certificates";

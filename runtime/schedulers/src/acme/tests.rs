@@ -102,10 +102,7 @@ fn a_paused_account_gets_the_whole_link_that_unpauses_it() {
     let text = refusal(&serde_json::from_value(problem).unwrap()).to_string();
     assert!(text.contains(&format!(" {link} ")), "{text}");
     assert!(text.ends_with("run `tepui acme retry`"), "{text}");
-    assert!(
-        text.len() <= tepui_services::OrderStep::WHY_CHARS_MAX,
-        "{text}"
-    );
+    assert!(text.len() <= tepui_apps::OrderStep::WHY_CHARS_MAX, "{text}");
 }
 
 #[test]

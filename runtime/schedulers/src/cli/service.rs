@@ -10,10 +10,10 @@ use clap::Args;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::process::ExitCode;
 use std::time::Duration;
+use tepui_apps::{Config, PathId, PortList, Reclaim, Services, VolumeLimits};
 use tepui_core::resources::Role;
 use tepui_process::cli::Failure;
 use tepui_process::net::address;
-use tepui_services::{Config, PathId, PortList, Reclaim, Services, VolumeLimits};
 
 /// Flags of `tepui service`.
 #[derive(Clone, Debug, Args)]
@@ -212,12 +212,12 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
         }
         crate::marathon::audit_deletions(&instance, audit);
         let secrets = crate::secrets::Requests {
-            all: tepui_services::Request::Secrets,
-            changed: tepui_services::Request::ChangedSecrets,
+            all: tepui_apps::Request::Secrets,
+            changed: tepui_apps::Request::ChangedSecrets,
         };
         crate::secrets::follow(&instance, secrets);
         crate::revocations::follow(&instance);
-        crate::settings::store(&instance, |_| tepui_services::Request::StoreSettings);
+        crate::settings::store(&instance, |_| tepui_apps::Request::StoreSettings);
         crate::settings::store_moves(&instance);
         let marathon = crate::marathon::start(instance, settings);
         flags.to_cron().fallback_service(marathon)

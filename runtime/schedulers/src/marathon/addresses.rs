@@ -4,8 +4,8 @@
 //! reported address, a task could make them connect to an app of another group.
 
 use std::net::{IpAddr, Ipv4Addr};
+use tepui_apps::Task;
 use tepui_network::View;
-use tepui_services::Task;
 
 /// What the address at which a task is contacted has to do with the cluster network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

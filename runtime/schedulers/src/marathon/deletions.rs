@@ -2,8 +2,8 @@
 //! deletes.
 
 use crate::instance::{Instance, Subscription, Update};
+use tepui_apps::{Backup, Deletion, DeletionCause, Event, Output, Services};
 use tepui_process::access::Audit;
-use tepui_services::{Backup, Deletion, DeletionCause, Event, Output, Services};
 
 /// The queue's capacity. It is large because one step can delete the volumes of all apps.
 const WAITING_MAX: usize = 500_000;

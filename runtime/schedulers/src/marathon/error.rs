@@ -6,8 +6,8 @@ use crate::instance::Unavailable;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
+use tepui_apps::{PathId, Problem, RefusalReason};
 use tepui_formats::marathon::{self, PROBLEMS_MAX, WrongType};
-use tepui_services::{PathId, Problem, RefusalReason};
 
 /// Why a request is refused.
 #[derive(Clone, Debug, PartialEq)]
@@ -102,9 +102,9 @@ impl From<Unavailable> for Error {
     }
 }
 
-impl From<tepui_services::Error> for Error {
-    fn from(error: tepui_services::Error) -> Error {
-        use tepui_services::Error as Rejected;
+impl From<tepui_apps::Error> for Error {
+    fn from(error: tepui_apps::Error) -> Error {
+        use tepui_apps::Error as Rejected;
         let message = error.to_string();
         match error {
             Rejected::Invalid(problems) => Error::invalid(problems),

@@ -5,8 +5,8 @@ use crate::instance::Instance;
 use futures_util::{StreamExt, stream};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tepui_apps::{Request, Services};
 use tepui_core::ids::TaskId;
-use tepui_services::{Request, Services};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 const INTERVAL: Duration = Duration::from_secs(5);

@@ -46,7 +46,7 @@ use axum::Router;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use std::time::Duration;
-use tepui_services::{Config, Services};
+use tepui_apps::{Config, Services};
 
 /// The settings of the API, most of which `/v2/info` shows.
 #[derive(Clone, Debug, Default)]

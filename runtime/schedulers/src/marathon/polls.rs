@@ -4,9 +4,9 @@ use crate::instance::{Instance, Subscription, Unavailable};
 use crate::marathon::error::Error;
 use axum::body::{Body, Bytes};
 use std::convert::Infallible;
+use tepui_apps::{Event, Output, Request, RoutingRequest, Services};
 use tepui_core::model::HostRef;
 use tepui_network::{Change, HeldPoll, Poll, Update, Version};
-use tepui_services::{Event, Output, Request, RoutingRequest, Services};
 use tokio::sync::{Mutex, Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
 

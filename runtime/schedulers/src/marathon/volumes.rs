@@ -7,8 +7,8 @@ use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_apps::{Access, App, PathId, Request, Services, VolumeState, VolumeView};
 use tepui_http::secure::Expect;
-use tepui_services::{Access, App, PathId, Request, Services, VolumeState, VolumeView};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 

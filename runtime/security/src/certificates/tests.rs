@@ -180,7 +180,7 @@ fn openssl(directory: &Path, line: &str) {
 fn has_openssl() -> bool {
     let has = Command::new("openssl").arg("version").output().is_ok();
     if !has {
-        tepui_check::skip("openssl is not installed");
+        tepui_needs::skip("openssl is not installed");
     }
     has
 }

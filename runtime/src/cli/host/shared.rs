@@ -4,7 +4,7 @@
 use super::config::{self, NodeConfig, Role};
 use serde::Deserialize;
 use std::collections::BTreeMap;
-use tepui_core::master::leading;
+use tepui_core_master::leading;
 use tepui_mesos::duration;
 use tepui_process::cli::report;
 

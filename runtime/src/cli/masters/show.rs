@@ -3,8 +3,8 @@
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_master::http::api::releases;
 use tepui_master::http::masters::Masters;
-use tepui_master::http::ui::releases;
 use tepui_render::say;
 
 /// How long a master may take to report its release. A master that responds to the leader may still

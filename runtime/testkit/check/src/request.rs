@@ -43,7 +43,14 @@ impl Needs {
         if !directory.starts_with("runtime")
             || is_in(
                 "runtime",
-                &["api", "commands", "mesos", "testkit/tidy", "ui"],
+                &[
+                    "api",
+                    "commands",
+                    "common/notation",
+                    "mesos",
+                    "testkit/tidy",
+                    "ui",
+                ],
             )
         {
             Needs::Nothing

@@ -124,7 +124,7 @@ impl Started {
         let skips = output
             .lines()
             .filter_map(|line| {
-                let (_, reason) = line.split_once(tepui_check::SKIPPED)?.1.split_once(": ")?;
+                let (_, reason) = line.split_once(tepui_needs::SKIPPED)?.1.split_once(": ")?;
                 Some(reason.to_owned())
             })
             .collect();

@@ -96,7 +96,7 @@ fn advice(reasons: &[&str], debian: &str) -> Vec<String> {
         .iter()
         .flat_map(|text| text.split(|c| !is_part(c)))
         .collect();
-    let missing: Vec<&str> = tepui_check::entries(debian)
+    let missing: Vec<&str> = tepui_needs::entries(debian)
         .filter(|line| line.split_whitespace().any(|word| words.contains(word)))
         .filter_map(|line| line.split_whitespace().next())
         .collect();

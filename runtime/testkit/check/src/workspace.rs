@@ -192,7 +192,7 @@ impl Program {
     /// Returns the path of the file `name` in this program's build directory, such as
     /// `target/debug`.
     pub fn beside(&self, name: &str) -> PathBuf {
-        tepui_check::build_directory(&self.path).join(name)
+        tepui_needs::build_directory(&self.path).join(name)
     }
 }
 

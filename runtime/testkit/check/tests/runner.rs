@@ -15,8 +15,8 @@ pub fn one() -> u8 { 1 }
 #[test] fn a_breaks() { assert_eq!(one(), 2, "the cause"); }
 #[test] fn b_exits() { std::process::exit(0); }
 #[test] fn c_passes() {}
-#[test] fn skips_a_program() { tepui_check::skip("promtool is not installed"); }
-#[test] fn skips_data() { assert!(tepui_check::shared("no-such-folder").is_none()); }
+#[test] fn skips_a_program() { tepui_needs::skip("promtool is not installed"); }
+#[test] fn skips_data() { assert!(tepui_needs::shared("no-such-folder").is_none()); }
 #[test] #[ignore] fn is_ignored() { panic!(); }
 "#;
 
@@ -61,7 +61,7 @@ fn run(directory: &Path, words: &str, require_all: &str, status: i32, parts: &[&
     let output = String::from_utf8([ran.stderr, ran.stdout].concat()).unwrap();
     // Remove the skip marker from the output. If an assertion below prints it, this test must not
     // be counted as skipped.
-    let output = output.replace(tepui_check::SKIPPED, "");
+    let output = output.replace(tepui_needs::SKIPPED, "");
     assert_eq!(ran.status.code(), Some(status), "{output}");
     for part in parts {
         assert!(output.contains(part), "'{part}' is not in:\n{output}");

@@ -6,9 +6,9 @@ use crate::sharing::{Batch, draw_job};
 use crate::state::State;
 use serde_json::{Value, json};
 use std::path::Path;
+use tepui_apps::PathId;
 use tepui_core::rng::Rng;
 use tepui_export::AgentState;
-use tepui_services::PathId;
 
 /// A change to the cluster whose outcome is predicted, such as scaling an app or draining a host.
 #[derive(Clone, Debug)]
@@ -201,8 +201,8 @@ impl Change {
     }
 
     /// The request to the service scheduler, if the change involves one.
-    pub fn request(&self) -> Option<tepui_services::Change> {
-        use tepui_services::{AppChange, Change as Request, Mode, PathId};
+    pub fn request(&self) -> Option<tepui_apps::Change> {
+        use tepui_apps::{AppChange, Change as Request, Mode, PathId};
         let path = |id: &str| PathId::parse(id).expect("the generated definition is valid");
         Some(match &self.action {
             Action::Run(json) => {

@@ -7,6 +7,7 @@ use crate::site::Site;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_apps::{Config, Reclaim};
 use tepui_core::ids::{AgentId, FrameworkId};
 use tepui_core::model::{AgentInfo, Capabilities, Domain, FrameworkInfo};
 use tepui_core::resources::{
@@ -16,7 +17,6 @@ use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Entries;
 use tepui_core::time::Wall;
 use tepui_export::{Agent, AgentState, Apps, Export, Framework, Scheduler};
-use tepui_services::{Config, Reclaim};
 use tepui_workload::SecretVersions;
 
 /// The simulated time, in seconds, at which the history begins. The initial apps have started by

@@ -4,13 +4,13 @@ use crate::apps::{Drawn, Kind};
 use crate::cluster::Cluster;
 use serde_json::json;
 use std::sync::Arc;
+use tepui_apps::{Request, RoutingRequest};
 use tepui_core::model::HostRef;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::{Replicated, Step};
 use tepui_core::time::{Now, Time};
 use tepui_export::{Apps, Scheduler};
 use tepui_network::{HostReport, Poll, Settings, Tunnel};
-use tepui_services::{Request, RoutingRequest};
 
 impl Drawn {
     /// Moves the app to the cluster network, and publishes a domain for it. Apps whose kind is

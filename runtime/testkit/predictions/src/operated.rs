@@ -7,10 +7,10 @@ use crate::simulated::{self, WITHIN_S};
 use crate::state::State;
 use serde_json::json;
 use std::time::Duration;
+use tepui_apps::{PathId, Task};
 use tepui_core::model::TaskState;
 use tepui_core::rng::Rng;
 use tepui_export::AgentState;
-use tepui_services::{PathId, Task};
 use tepui_sim_checks::operator::model::{HostRow, Operator, Order};
 use tepui_sim_checks::site::{Script, definition, is_broken, overview, services_of};
 

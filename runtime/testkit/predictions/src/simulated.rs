@@ -12,13 +12,14 @@ use serde_json::{Value, json};
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tepui_core::master::leading::Leading;
-use tepui_export::{Everything, Export, Source};
-use tepui_services::{PathId, Services};
+use tepui_apps::{PathId, Services};
+use tepui_core_master::leading::Leading;
+use tepui_export::{Everything, Export};
 use tepui_sim::framework::Schedulers;
 use tepui_sim::machine::SimNode;
 use tepui_sim::run::{Outcome, Plan, Verdict};
 use tepui_sim::time::SimTime;
+use tepui_snapshot::Source;
 
 /// When the cluster is exported, in simulated seconds. By then the other framework has replaced its
 /// lost tasks, which matters because the tools assume that it starts no more.

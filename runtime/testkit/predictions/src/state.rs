@@ -5,11 +5,11 @@ use crate::change::{Action, Change};
 use crate::sharing::JOB;
 use std::collections::BTreeMap;
 use std::fmt;
+use tepui_apps::{AppView, Error, Intent, Outcome, PathId, Request, Services};
 use tepui_core::ids::AgentId;
 use tepui_core::scheduler::replicated::{Replicated, Step};
 use tepui_core::time::Now;
 use tepui_export::{Export, Framework};
-use tepui_services::{AppView, Error, Intent, Outcome, PathId, Request, Services};
 
 /// The actual outcome of a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -127,10 +127,10 @@ impl State {
             return Ok(Vec::new());
         };
         let mut named = match &request {
-            tepui_services::Change::Apps { apps, .. } => {
+            tepui_apps::Change::Apps { apps, .. } => {
                 apps.iter().map(|(id, _)| id.clone()).collect()
             }
-            tepui_services::Change::Restart(id) => vec![id.clone()],
+            tepui_apps::Change::Restart(id) => vec![id.clone()],
             _ => Vec::new(),
         };
         let request = Request::apply(Intent::of(request, change.force));
@@ -265,6 +265,6 @@ impl State {
 
     fn is_paused(&self, id: &PathId) -> bool {
         let rollout = self.services.rollout(self.now, id);
-        rollout.is_some_and(|rollout| rollout.phase == tepui_services::Phase::Paused)
+        rollout.is_some_and(|rollout| rollout.phase == tepui_apps::Phase::Paused)
     }
 }

@@ -10,8 +10,8 @@ pub mod secure;
 
 pub use crate::node::Running;
 pub use neighbours::{alone, free_stretch};
-pub use tepui_check::shared;
 pub use tepui_harness::{WAIT_TIMEOUT, pause_after, until};
+pub use tepui_needs::shared;
 
 use crate::client::Client;
 use nix::sys::signal::{Signal, kill};
@@ -27,7 +27,7 @@ pub fn free_ports(count: usize) -> Vec<u16> {
 /// The path of the binary under test. Cargo builds it for the tests of the package `tepui`.
 pub fn binary() -> PathBuf {
     // Only `cargo test` sets the variable, and only for that package.
-    let beside = || tepui_check::build_directory(&std::env::current_exe().unwrap()).join("tepui");
+    let beside = || tepui_needs::build_directory(&std::env::current_exe().unwrap()).join("tepui");
     std::env::var_os("CARGO_BIN_EXE_tepui").map_or_else(beside, PathBuf::from)
 }
 

@@ -4,7 +4,7 @@
 use super::binary;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
-use tepui_check::skip;
+use tepui_needs::skip;
 
 /// The environment variable that is set in a process that [`again`] has started.
 const AGAIN: &str = "TEPUI_TEST_AGAIN";

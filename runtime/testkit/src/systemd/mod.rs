@@ -12,7 +12,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use tempfile::TempDir;
-use tepui_check::skip;
+use tepui_needs::skip;
 
 const SCRIPT: &str = include_str!("host.sh");
 

@@ -6,12 +6,9 @@ use crate::source::{files, read};
 use std::collections::BTreeMap;
 
 /// Packages of `runtime` that the tests in a directory may use.
-const TEST_EQUIPMENT: [(&str, &str); 3] = [
+const TEST_EQUIPMENT: [(&str, &str); 1] = [
     // Encodes the messages of tasks, to compare them with what Mesos expects.
     ("core/workload", "tepui-mesos"),
-    // Reports a test that cannot run on this host.
-    ("sim/plan/cli", "tepui-check"),
-    ("sim/project", "tepui-check"),
 ];
 
 /// `texts` has the manifest of each package, by its directory.
@@ -49,7 +46,7 @@ fn the_binary_contains_no_package_that_only_tests_need() {
     let shipped = built_from(&texts, "runtime");
     // This dependency is both optional and indirect.
     assert!(shipped.contains("sim/workloads"), "{shipped:?}");
-    for directory in ["sim/checks", "sim/schedulers", "runtime/testkit"] {
+    for directory in ["sim/checks", "sim/checks/program", "runtime/testkit"] {
         assert!(texts.contains_key(directory), "{directory} has moved");
         assert!(!shipped.contains(directory), "tepui depends on {directory}");
     }

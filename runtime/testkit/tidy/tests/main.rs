@@ -152,7 +152,8 @@ fn the_core_names_nothing_impure() {
     let reached = modules::reached(&by_path());
     for source in Source::all() {
         let always = reached.get(&source.path) == Some(&Reached::Always);
-        if !source.path.starts_with("core/src/") || !always {
+        let roots = ["core/src/", "core/master/src/", "sim/frameworks/src/"];
+        if !roots.iter().any(|root| source.path.starts_with(root)) || !always {
             continue;
         }
         for (line, problem) in words::impure(&source.text) {

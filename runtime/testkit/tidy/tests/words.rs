@@ -104,7 +104,7 @@ pub fn printed_skips(text: &str) -> Vec<(usize, String)> {
         let format = format.trim_start_matches(|c| c != ' ' && format.starts_with('{'));
         format.trim_start().starts_with("skip")
     });
-    let instead = "call tepui_check::skip, so that the skip is counted";
+    let instead = "call tepui_needs::skip, so that the skip is counted";
     skips
         .map(|(at, _)| (text[..at].matches('\n').count() + 1, instead.to_owned()))
         .collect()

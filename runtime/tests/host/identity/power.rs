@@ -9,7 +9,7 @@ use crate::through;
 use serde_json::json;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use tepui_check::skip;
+use tepui_needs::skip;
 use tepui_testkit::network::Network;
 use tepui_testkit::support::mesh::{self, Mesh};
 

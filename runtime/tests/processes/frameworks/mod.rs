@@ -17,7 +17,7 @@ fn tool(name: &str, installer: &str) -> Option<PathBuf> {
     let tools = std::env::var_os("TEPUI_TOOLS").map_or_else(beside, PathBuf::from);
     let path = tools.join(name);
     if !path.exists() {
-        tepui_check::skip(format!("needs {name}: {installer} installs it"));
+        tepui_needs::skip(format!("needs {name}: {installer} installs it"));
         return None;
     }
     Some(path)

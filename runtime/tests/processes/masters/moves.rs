@@ -4,8 +4,8 @@ use crate::support::{journal_of, tepui, until};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use tepui_core::log::{Position, Write};
 use tepui_core::{journal, wire};
+use tepui_core_master::log::{Position, Write};
 
 #[test]
 fn all_masters_may_move_to_other_ports() {

@@ -61,7 +61,7 @@ fn no_condition_is_forgotten() {
         &OF_CERTIFICATES,
         &OF_REPLICAS,
     ];
-    let all = BTreeSet::from_iter(tepui_api::faults::meanings().map(|(id, _)| id));
+    let all = BTreeSet::from_iter(tepui_api::problems::meanings().map(|(id, _)| id));
     assert_eq!(BTreeSet::from_iter(lists.concat()), all);
 }
 

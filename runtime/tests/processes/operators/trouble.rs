@@ -4,7 +4,7 @@ use crate::support::cluster::Cluster;
 use crate::support::until;
 use serde_json::{Value, json};
 use std::fs;
-use tepui_check::skip;
+use tepui_needs::skip;
 use tepui_testkit::network::Network;
 
 /// Posts a definition without waiting for its deployment.

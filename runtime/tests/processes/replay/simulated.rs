@@ -9,12 +9,13 @@ use std::ops::ControlFlow;
 use std::path::Path;
 use tepui_core::agent::AgentNode;
 use tepui_core::machine::Machine;
-use tepui_core::master::MasterNode;
 use tepui_core::outbox::Outbox;
 use tepui_core::time::Now;
 use tepui_core::wire;
+use tepui_core_master::MasterNode;
+use tepui_master_recorder::read_through_tape;
 use tepui_process::driver::{Driven, Ended, NodeLoop, Ports};
-use tepui_recorder::{Recorded, Recording, Tapped, read_through_tape};
+use tepui_recorder::{Recorded, Recording, Tapped};
 use tepui_sim::record::{Entry, Start};
 use tepui_sim::run::{Options, Plan, Run};
 
@@ -30,14 +31,14 @@ impl<M: Machine> Ports<M> for Nowhere {
 
 /// Feeds `inputs` to a node's state machine while recording them in `directory`. Returns the number
 /// of inputs.
-fn record<M>(
+fn record<K, M>(
     mut machine: M,
     inputs: &[(Now, Vec<u8>)],
     role: &'static str,
     directory: &Path,
 ) -> usize
 where
-    M: Recorded<Input: DeserializeOwned> + Driven,
+    M: Recorded<K, Input: DeserializeOwned> + Driven,
 {
     for part in inputs.chunks(SEGMENT_INPUTS) {
         let recording = Recording {
@@ -46,7 +47,7 @@ where
             role,
             node: String::from(role),
         };
-        let mut node = NodeLoop::new(machine, Tapped::new(Nowhere, Some(recording)));
+        let mut node = NodeLoop::new(machine, Tapped::<_, K>::new(Nowhere, Some(recording)));
         let _ = node.start(part[0].0);
         for (now, input) in part {
             let _ = node.handle(*now, wire::decode(input).unwrap());

@@ -6,7 +6,7 @@ use crate::support::until;
 use serde_json::{Value, json};
 use std::fs;
 use std::net::UdpSocket;
-use tepui_check::skip;
+use tepui_needs::skip;
 use tepui_testkit::identity::saved_token;
 use tepui_testkit::network::Network;
 

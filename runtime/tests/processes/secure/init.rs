@@ -4,7 +4,7 @@ use crate::support::secure::SecureCluster;
 use crate::support::{processes_with, until};
 use serde_json::{Value, json};
 use std::fs;
-use tepui_check::skip;
+use tepui_needs::skip;
 use tepui_testkit::identity::saved_token;
 use tepui_testkit::network::Network;
 use tepui_testkit::node::Node;

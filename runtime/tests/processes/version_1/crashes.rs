@@ -181,7 +181,7 @@ fn a_full_disk_changes_nothing_and_the_next_start_continues() {
     let old = Old::empty();
     let disk = match SmallDisk::mount(&old.path("disk"), 96) {
         Ok(disk) => disk,
-        Err(error) => return tepui_check::skip(format!("cannot mount a small disk: {error}")),
+        Err(error) => return tepui_needs::skip(format!("cannot mount a small disk: {error}")),
     };
     old.unpack_into("busy", "disk");
     fs::copy(old.path("disk/agent-id"), old.path("agent-id")).unwrap();

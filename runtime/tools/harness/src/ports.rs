@@ -39,7 +39,7 @@ mod tests {
         let network = match Network::new() {
             Ok(network) => network,
             Err(error) => {
-                return tepui_check::skip(format!("needs root and the program ip: {error}"));
+                return tepui_needs::skip(format!("needs root and the program ip: {error}"));
             }
         };
         let tried = network.hub().enter(|| {

@@ -6,6 +6,7 @@ use serde::Serialize;
 use std::hint::black_box;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tepui_apps::{App, AppChange, Change, Config, Intent, Mode, Output, PathId, Request, Services};
 use tepui_core::ids::{AgentId, FrameworkId, MasterId, OfferId};
 use tepui_core::message::scheduler::Call;
 use tepui_core::model::{MasterInfo, Offer, OfferOperation, TaskInfo, TaskState};
@@ -15,9 +16,6 @@ use tepui_core::scheduler::Event;
 use tepui_core::scheduler::replicated::{Entries, Replicated, Step};
 use tepui_core::time::{Now, Time, Wall};
 use tepui_mesos::convert::status::plain;
-use tepui_services::{
-    App, AppChange, Change, Config, Intent, Mode, Output, PathId, Request, Services,
-};
 
 const REPEATS: usize = 5;
 const UPGRADES: usize = 100;

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use std::collections::VecDeque;
 use std::io;
 use std::time::Duration;
-use tepui_services::{App, PathId};
+use tepui_apps::{App, PathId};
 use tepui_sim::run::Judged;
 use tepui_sim::scenario::{AppStep, Deploy, Role};
 use tepui_sim::units::show_duration;

@@ -5,8 +5,8 @@ use crate::program;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::Path;
+use tepui_apps::{App, HealthCheck, HealthProtocol, Naming, ReadinessCheck, Rollout, Routing};
 use tepui_core::frameworks::Script;
-use tepui_services::{App, HealthCheck, HealthProtocol, Naming, ReadinessCheck, Rollout, Routing};
 use tepui_sim::run::Plan;
 use tepui_sim::scenario::{Apps, Deploy, Workload};
 use tepui_workload::{LinuxInfo, Network, Port, ResourceLimits, Secrets};
@@ -143,7 +143,7 @@ fn without_program(app: &App) -> App {
         routing: Routing::default(),
         backup: None,
         naming: Naming::default(),
-        lifecycle: tepui_services::Lifecycle::default(),
+        lifecycle: tepui_apps::Lifecycle::default(),
         conventions: None,
     }
 }

@@ -151,7 +151,7 @@ impl Tail {
 mod tests {
     use super::*;
     use tepui_core::ids::{AgentId, FrameworkId, TaskId};
-    use tepui_core::master::leading::Notice;
+    use tepui_core_master::leading::Notice;
 
     #[test]
     fn the_notices_of_masters_are_recognised() {

@@ -1,7 +1,8 @@
 //! Turns the configurations of simulated masters and agents into the flags of real ones.
 
 use serde_json::{Value, json};
-use tepui_core::{agent, master};
+use tepui_core::agent;
+use tepui_core_master as master;
 use tepui_sim::machine::Spec;
 use tepui_sim::scenario::{Apps, apply};
 

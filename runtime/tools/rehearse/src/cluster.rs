@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use tepui_apps::placement::Reliability;
+use tepui_apps::{App, AppView, PathId, Services, VolumeState};
 use tepui_capacity::{JOB_KINDS_MAX, job_agents};
 use tepui_core::ids::AgentId;
 use tepui_core::resources::Role;
@@ -10,8 +12,6 @@ use tepui_definitions::{Condition, Defects, defects, existing_instances};
 use tepui_export::{Agent, AgentState, Export, Framework, Scheduler};
 use tepui_jobs::Job;
 use tepui_plan::cluster::Machine;
-use tepui_services::placement::Reliability;
-use tepui_services::{App, AppView, PathId, Services, VolumeState};
 use tepui_workload::Census;
 
 /// The maximum number of agents in a rehearsal. Larger rehearsals take minutes, and more memory

@@ -5,13 +5,13 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::Path;
 use tepui_api::encoded;
+use tepui_apps::export::Program;
 use tepui_commands::code;
 use tepui_commands::daily::Get;
 use tepui_export::Export;
 use tepui_export::file::{self, FileError};
 use tepui_plan::input::files::{PAGE_BYTES_MAX, read_bytes};
 use tepui_process::cli::Failure;
-use tepui_services::export::Program;
 
 /// The number of definitions to request per page, and the maximum number of pages for one list.
 const PAGE: usize = 500;
@@ -76,7 +76,7 @@ pub fn take(get: Get<'_>) -> Result<Export, Failure> {
 
 /// Takes an app's program, without its encrypted data: only the masters can compare that with a
 /// file's values.
-pub fn take_program(app: &mut tepui_services::App) -> Program {
+pub fn take_program(app: &mut tepui_apps::App) -> Program {
     if let Some(container) = &mut app.container {
         container
             .options

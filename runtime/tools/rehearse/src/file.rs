@@ -1,9 +1,9 @@
 //! Reads the definitions from the file that the user passes to `tepui rehearse`.
 
 use serde_json::{Value, json};
+use tepui_apps::{App, AppChange, Change, GroupUpdate, GroupVolume};
 use tepui_process::cli::Failure;
 use tepui_render::plain;
-use tepui_services::{App, AppChange, Change, GroupUpdate, GroupVolume};
 
 /// Returns the definitions in the user's file, which contains either one definition or a list of
 /// them.

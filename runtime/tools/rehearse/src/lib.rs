@@ -239,7 +239,7 @@ fn conclude(
         let mut all = as_json(rehearsal);
         all["verdict"] = verdict.into();
         let impact = runner.site.impact(change, shown.seed);
-        let stops = impact.stops.iter().map(tepui_api::reserve::StopRow::from);
+        let stops = impact.stops.iter().map(tepui_api::risks::StopRow::from);
         all["run"]["stops"] = json!(Vec::from_iter(stops));
         all["run"]["has_leader"] = impact.has_leader().into();
         (all["would_help"], all["assumed"]) = (remedies.into(), assumed.into());

@@ -7,10 +7,10 @@ use crate::words::{some, time};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tepui_api::text::counted;
+use tepui_apps::{App, HealthCheck, HealthProtocol, Ratio, UnreachableStrategy};
 use tepui_core::placement::Dimension;
 use tepui_core::resources::Role;
 use tepui_plan::cluster::amount_in_words;
-use tepui_services::{App, HealthCheck, HealthProtocol, Ratio, UnreachableStrategy};
 
 /// Each remedy is tried with this many of the seeds that went wrong.
 pub const SEEDS_MAX: usize = 3;

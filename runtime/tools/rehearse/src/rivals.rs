@@ -3,11 +3,11 @@
 
 use crate::change::Change;
 use crate::cluster::{Cluster, Service};
+use tepui_apps::placement::Reliability;
+use tepui_apps::{App, Services};
 use tepui_capacity::{Capacity, Name, Outage, Uncertainty, Verdict};
 use tepui_core::ids::AgentId;
 use tepui_export::Gap;
-use tepui_services::placement::Reliability;
-use tepui_services::{App, Services};
 
 /// Returns a sentence for the user if competing work makes the verdict uncertain. `seeds` has one
 /// seed for each different loss.

@@ -10,9 +10,9 @@ use std::ops::RangeInclusive;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
+use tepui_apps::{FailedDeployment, PathId, Services};
 use tepui_capacity::Preempted;
 use tepui_process::cli::Failure;
-use tepui_services::{FailedDeployment, PathId, Services};
 use tepui_sim::explain;
 use tepui_sim::observe::Gauge;
 use tepui_sim::run::{Outcome, Plan, Verdict};
@@ -184,7 +184,7 @@ impl Runner<'_> {
             }
         }
         let failed_deployment = self.failed_deployment(change, world);
-        let is_undone = |one: &&FailedDeployment| one.outcome != tepui_services::Outcome::Failed;
+        let is_undone = |one: &&FailedDeployment| one.outcome != tepui_apps::Outcome::Failed;
         let returned = failed_deployment
             .as_ref()
             .filter(is_undone)
@@ -227,7 +227,7 @@ impl Runner<'_> {
     /// The failure of the change's deployment. A failure without a rollback takes precedence over
     /// one that was rolled back.
     fn failed_deployment(&self, change: &Change, world: &World) -> Option<FailedDeployment> {
-        use tepui_services::Outcome::{Failed, Reverted};
+        use tepui_apps::Outcome::{Failed, Reverted};
         let mut leaders = world.groups.iter().filter_map(|group| group.leader(world));
         let services: &Services = leaders.find_map(|(_, one)| one.any_logic()?.downcast_ref())?;
         let before = self

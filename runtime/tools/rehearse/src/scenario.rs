@@ -34,7 +34,7 @@ pub fn simulated<'a>(cluster: &'a Cluster, change: &Change, seed: u64) -> BTreeS
     // never offered, so the scheduler sees it only through the tasks of other apps on it.
     let needs_all_agents = after.values().any(|app| app.every_agent);
     // All apps of a set decide where its new volumes go, even if they are suspended.
-    let changes_mounts = after.values().any(tepui_services::App::has_mounts);
+    let changes_mounts = after.values().any(tepui_apps::App::has_mounts);
     let apps = cluster.apps.iter().filter(|(id, service)| {
         if change.is_alone && service.waits() && service.view.deployment.is_none() {
             return change.concerns(id, cluster, seed);
@@ -70,7 +70,7 @@ pub fn jobs<'a>(cluster: &'a Cluster, change: &'a Change, seed: u64) -> Vec<&'a 
 fn copy(cluster: &Cluster, change: &Change, seed: u64) -> Export {
     let mut export = cluster.export.clone();
     let simulated = simulated(cluster, change, seed);
-    let keeps = |id: &tepui_services::PathId| {
+    let keeps = |id: &tepui_apps::PathId| {
         simulated.contains(id.as_str()) || !cluster.apps.contains_key(id.as_str())
     };
     export.operator.preemptible.extend(change.marked.clone());

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use std::ffi::OsString;
 use std::process::ExitCode;
 use tempfile::TempDir;
-use tepui_services::export::Program;
+use tepui_apps::export::Program;
 
 /// Saved from a real cluster, and never changed: later releases must read it. There are four agents
 /// with 4 CPUs in two racks. `/shop` has four instances with 2.5 CPUs, `/api` has one in each rack,

@@ -7,13 +7,13 @@ use crate::rivals;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tepui_api::text::counted;
+use tepui_apps::placement::{Reliability, needs_by_default};
+use tepui_apps::{App, PathId, Publication};
 use tepui_capacity::{Joining, Name, Uncertainty, UsedNetworks};
 use tepui_core::resources::Role;
 use tepui_export::{AgentState, Export, Gap, Task};
 use tepui_formats::TaskIdParts;
 use tepui_jobs::Job;
-use tepui_services::placement::{Reliability, needs_by_default};
-use tepui_services::{App, PathId, Publication};
 use tepui_workload::{Census, DiskKind};
 
 /// Whether the export lists all secrets, so that an unlisted secret does not exist.

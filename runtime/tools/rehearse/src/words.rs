@@ -7,10 +7,10 @@ use crate::scenario::{jobs, simulated};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tepui_api::text::{counted, ended};
+use tepui_apps::{App, PathId};
 use tepui_core::words::by_number;
 use tepui_definitions::Defects;
 use tepui_export::{AgentState, Gap};
-use tepui_services::{App, PathId};
 
 /// A verdict lists at most this many uncertainties.
 const NAMED: usize = 5;

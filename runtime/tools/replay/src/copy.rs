@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use tepui_core::ballot::Ballot;
 use tepui_core::ids::FrameworkId;
-use tepui_core::log::Ballot;
 use tepui_core::time::Wall;
 use tepui_core::words::counted;
-use tepui_export::{Everything, Recorded, Source};
+use tepui_export::Everything;
+use tepui_snapshot::{Recorded, Source};
 
 /// The state of a leading master or a leading scheduler instance, which becomes one part of a
 /// cluster snapshot.

@@ -9,13 +9,14 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use tepui_core::agent::{self, AgentNode};
 use tepui_core::allocator::Wanted;
-use tepui_core::master::leading::{FrameworkPart, Leading, Waiting};
-use tepui_core::master::{self, MasterNode};
 use tepui_core::message::agent::{ToAgent, ToMaster};
 use tepui_core::model::TaskState;
 use tepui_core::scheduler::replicated::ReplicatedNode;
 use tepui_core::time::Now;
 use tepui_core::words::counted;
+use tepui_core_master as master;
+use tepui_core_master::MasterNode;
+use tepui_core_master::leading::{FrameworkPart, Leading, Waiting};
 use tepui_process::driver::Driven;
 use tepui_recorder::Recorded;
 use tepui_recorder::unpack::Unreadable;
@@ -41,8 +42,13 @@ impl Query {
 
 /// A state machine whose recording can be replayed.
 pub trait Replayed:
-    Recorded<Input: DeserializeOwned + Clone + Debug, Effect: Debug> + Driven + DeserializeOwned
+    Recorded<<Self as Replayed>::Marker, Input: DeserializeOwned + Clone + Debug, Effect: Debug>
+    + Driven
+    + DeserializeOwned
 {
+    /// See [`Recorded`].
+    type Marker;
+
     /// Prepares a deserialized state for the replay, by connecting it to the tape of recorded
     /// results.
     fn prepare(&mut self) {}
@@ -68,7 +74,7 @@ pub fn decide_any(segment: &Segment, order: Order<'_>) -> Result<Decided, Unread
     match segment.header.role.as_str() {
         "master" => decide::<MasterNode>(segment, order),
         "agent" => decide::<AgentNode>(segment, order),
-        "service" => decide::<ReplicatedNode<tepui_services::Services>>(segment, order),
+        "service" => decide::<ReplicatedNode<tepui_apps::Services>>(segment, order),
         "cron" => decide::<ReplicatedNode<tepui_jobs::Jobs>>(segment, order),
         _ => Err(Unreadable),
     }
@@ -88,12 +94,14 @@ fn by_state(states: &mut dyn Iterator<Item = TaskState>) -> String {
 }
 
 impl Replayed for MasterNode {
+    type Marker = tepui_master_recorder::OfMasters;
+
     fn prepare(&mut self) {
-        tepui_recorder::read_through_tape(self);
+        tepui_master_recorder::read_through_tape(self);
     }
 
     fn part(&self) -> Option<Part> {
-        let source = tepui_export::Source::of(self)?;
+        let source = tepui_snapshot::Source::of(self)?;
         Some(Part::Master(self.leading()?.ballot(), Box::new(source)))
     }
 
@@ -188,6 +196,8 @@ fn describe_framework(
 }
 
 impl Replayed for AgentNode {
+    type Marker = ();
+
     fn is_routine(input: &agent::Input) -> bool {
         use agent::Input::{FromMaster, Persisted, Tick};
         match input {

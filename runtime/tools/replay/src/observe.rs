@@ -2,15 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tepui_core::ids::AgentId;
-use tepui_core::master::leading::Notice;
-use tepui_core::master::{self, MasterNode};
-use tepui_core::model::TaskState;
-use tepui_explain::overview::Happening;
-use tepui_queue::MemberState;
-use tepui_services::{
+use tepui_apps::{
     ActionKind, Deployment, Event, FailedDeployment, Outcome, PathId, Services, Task,
 };
+use tepui_core::ids::AgentId;
+use tepui_core::model::TaskState;
+use tepui_core_master as master;
+use tepui_core_master::MasterNode;
+use tepui_core_master::leading::Notice;
+use tepui_explain::overview::Happening;
+use tepui_queue::MemberState;
 
 /// The maximum number of events, and of samples of ready instances, that a replay stores.
 const KEPT_MAX: usize = 200_000;

@@ -7,9 +7,9 @@ use crate::page::since;
 use crate::utc;
 use std::collections::BTreeMap;
 use std::ops::Range;
+use tepui_apps::PathId;
 use tepui_explain::overview::{self, Happening, Overview};
 use tepui_explain::{Band, Series, State, Story, unknown};
-use tepui_services::PathId;
 
 const MASTER: &str = "master";
 const SERVICE: &str = "service";

@@ -3,15 +3,15 @@
 use crate::copy::Part;
 use crate::nodes::{Query, Replayed};
 use crate::observe::{self, Observed};
+use tepui_apps::{Output, PathId, Request, Services};
 use tepui_core::message::replicated::ToInstance;
 use tepui_core::message::scheduler::ToScheduler;
 use tepui_core::scheduler::replicated::{Effect, Input, Replicated, ReplicatedNode};
 use tepui_core::time::Now;
 use tepui_core::words::counted;
-use tepui_export::Recorded;
 use tepui_jobs::Jobs;
 use tepui_queue::MemberState;
-use tepui_services::{Output, PathId, Request, Services};
+use tepui_snapshot::Recorded;
 
 fn is_routine<R>(input: &Input<R>) -> bool {
     match input {
@@ -47,6 +47,8 @@ fn part<L: Replicated + Clone>(
 }
 
 impl Replayed for ReplicatedNode<Services> {
+    type Marker = ();
+
     fn part(&self) -> Option<Part> {
         part(self, Recorded::Apps)
     }
@@ -98,6 +100,8 @@ impl Replayed for ReplicatedNode<Services> {
 }
 
 impl Replayed for ReplicatedNode<Jobs> {
+    type Marker = ();
+
     fn part(&self) -> Option<Part> {
         part(self, Recorded::Jobs)
     }

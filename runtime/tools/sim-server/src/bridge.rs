@@ -8,7 +8,7 @@ use crate::{EXIT_BAD, Pacing};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-use tepui_core::master::{Input, MasterNode};
+use tepui_core_master::{Input, MasterNode};
 use tepui_process::cli::report;
 use tepui_process::driver::Event;
 use tepui_sim::clock::Clock;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 use tepui_core::access::{Access, Mode};
-use tepui_core::master::MasterNode;
+use tepui_core_master::MasterNode;
 use tepui_master::http::leader::{Leader, LeaderView, to_leader};
 use tepui_master::http::scheduler::{SchedulerHttp, Streams, router};
 use tepui_master::peers::PeerGuard;

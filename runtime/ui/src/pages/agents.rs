@@ -59,7 +59,7 @@ pub fn list(context: &Context<'_>) -> Result<Response, Stop> {
                 list,
                 map: &map,
                 states,
-                has_apps: tepui_api::reserve::schedulers(cluster).next().is_some(),
+                has_apps: tepui_api::risks::schedulers(cluster).next().is_some(),
             },
         )
     })

@@ -4,12 +4,12 @@ use super::{Button, Frame, Listing, html, listed, page};
 use crate::html as h;
 use askama::Template;
 use askama::filters::Safe;
-use tepui_api::faults;
-use tepui_api::faults::notes::NOTES;
 use tepui_api::model::{AgentState, Event, EventKind, TaskState, Window};
+use tepui_api::problems;
+use tepui_api::problems::notes::NOTES;
 use tepui_api::query::{Field, Problem};
-use tepui_api::reserve::Risks;
 use tepui_api::rights::{Object, Verb};
+use tepui_api::risks::Risks;
 use tepui_api::routes::cluster;
 use tepui_api::view::{self, ClaimRow, List, Masters, OfferRow, Search};
 use tepui_api::{Context, Response, Stop};
@@ -212,7 +212,7 @@ struct Help<'a> {
 
 /// Shows the help page: shortcuts, filters, icons and conditions.
 pub fn help(context: &Context<'_>) -> Result<Response, Stop> {
-    let all: Vec<_> = faults::meanings().chain(NOTES.iter().copied()).collect();
+    let all: Vec<_> = problems::meanings().chain(NOTES.iter().copied()).collect();
     let frame = Frame::new(context, "more", "Help");
     page(&Help {
         frame,

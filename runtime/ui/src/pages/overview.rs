@@ -1,8 +1,8 @@
 use super::{Frame, html, page};
 use crate::html as h;
 use askama::Template;
-use tepui_api::faults::Fault;
 use tepui_api::model::{AgentState, TaskState};
+use tepui_api::problems::Fault;
 use tepui_api::schedulers::Survey;
 use tepui_api::view::{self, Map, Overview};
 use tepui_api::{Context, Response, Stop};

@@ -3,10 +3,10 @@
 use crate::{TestRequest, text};
 use std::collections::HashMap;
 use std::sync::Arc;
-use tepui_api::faults::sharing;
 use tepui_api::model::{
     Amounts, Claim, Cluster, Event, EventKind, Framework, Offer, Task, Victim, Visible,
 };
+use tepui_api::problems::sharing;
 use tepui_api::sample::{self, NOW, Size};
 use tepui_api::schedulers::Api;
 use tepui_api::time::{Moment, SECOND};
@@ -150,7 +150,7 @@ fn a_hoarder_is_a_note_after_10_s_and_a_problem_after_a_minute() {
             ..offer.clone()
         });
         let hoarders = sharing::hoarders(&cluster, NOW);
-        let mut faults = tepui_api::faults::find(&cluster, NOW);
+        let mut faults = tepui_api::problems::find(&cluster, NOW);
         faults.retain(|fault| fault.id == sharing::OFFERS_HELD);
         assert_eq!(
             (hoarders.len(), faults.len()),

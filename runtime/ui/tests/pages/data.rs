@@ -3,8 +3,8 @@
 use crate::{TestRequest, text};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
-use tepui_api::faults::Fault;
 use tepui_api::model::{AgentState, Amounts, Cluster, Event, Window};
+use tepui_api::problems::Fault;
 use tepui_api::sample::{self, Size};
 use tepui_api::view::{
     AgentDetail, AgentRow, FrameworkDetail, FrameworkRow, List, Map, Masters, OfferRow, Overview,

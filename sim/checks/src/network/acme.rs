@@ -10,10 +10,10 @@ use tepui_acme::{
     CaCall, Call, CallId, Change, Client, DEFAULT_DIRECTORY, Enrollment, Error, Input, Job, Output,
     Query, Reply,
 };
+use tepui_apps::{ACME_SECRET_PREFIX, Acme, Answer, Request, RoutingRequest, Services};
 use tepui_core::model::{BalancerHost, HostRef};
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Failure;
-use tepui_services::{ACME_SECRET_PREFIX, Acme, Answer, Request, RoutingRequest, Services};
 use tepui_workload::SecretVersions;
 
 /// The token of the wake-ups at which [`Certificates::on_wake`] must be called.
@@ -105,7 +105,7 @@ impl Certificates {
         self.plan_wake(cx);
     }
 
-    pub fn on_output(&mut self, cx: &mut Context<'_>, output: &tepui_services::Output) {
+    pub fn on_output(&mut self, cx: &mut Context<'_>, output: &tepui_apps::Output) {
         if tepui_acme::may_need_order(output) {
             self.follow_leader(cx);
             self.handle(cx, Input::RoutesChanged);

@@ -10,10 +10,10 @@ use tepui_acme::{
     AddressProblem, Authorization, CaCall, Call, Certificate, Directory, Error, OrderState,
     OrderStatus, Refusal, Renewal, Reply,
 };
+use tepui_apps::{Acme, Services, Validity};
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Replicated;
 use tepui_core::time::Wall;
-use tepui_services::{Acme, Services, Validity};
 use tepui_sim::replicated::Context;
 
 pub(super) const BALANCER: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));

@@ -6,12 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_apps::{App, AppView, KillCause, PathId, Services, Site, Task};
 use tepui_core::ids::TaskId;
 use tepui_core::model::TaskState;
 use tepui_core::scheduler::replicated::Replicated;
 use tepui_network::host::Translation;
 use tepui_network::{Subnet, Update, Version, View, Zone};
-use tepui_services::{App, AppView, KillCause, PathId, Services, Site, Task};
 
 /// A kill stops waiting for the hosts after five seconds of the leader's clock, which may be fast.
 const KILL_WAITS: Duration = Duration::from_millis(4_900);

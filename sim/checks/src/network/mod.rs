@@ -39,4 +39,4 @@ mod users;
 pub(crate) use requests::{draw_acme, draw_routing, pick};
 pub(crate) use users::NetworkUsers;
 
-type Context<'a> = tepui_sim::replicated::Context<'a, tepui_services::Services>;
+type Context<'a> = tepui_sim::replicated::Context<'a, tepui_apps::Services>;

@@ -3,13 +3,13 @@
 use super::checks::GROUPS;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_core::rng::Rng;
-use tepui_network::{Settings, Tunnel};
-use tepui_services::{
+use tepui_apps::{
     Acme, App, AppChange, Change, Intent, Listener, Mode, PathId, Publication, ReadinessCheck,
     Request, Routing, RoutingRequest, Selection, Services, Site, TargetPort, Tls,
     UnreachableStrategy, UpgradeStrategy,
 };
+use tepui_core::rng::Rng;
+use tepui_network::{Settings, Tunnel};
 use tepui_workload::{Network, Port};
 
 /// In [`settings`], the first two apps try the same virtual address first.

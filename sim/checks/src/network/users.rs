@@ -8,16 +8,16 @@ use crate::successor;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use tepui_apps::{
+    Answer, AppView, Config, Event, Output, PathId, Probe, ProbeOutcome, ProbeResult, Request,
+    Response, Services,
+};
 use tepui_core::ids::TaskId;
 use tepui_core::message::scheduler::Call;
 use tepui_core::model::FrameworkInfo;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Failure;
 use tepui_network::Lookup;
-use tepui_services::{
-    Answer, AppView, Config, Event, Output, PathId, Probe, ProbeOutcome, ProbeResult, Request,
-    Response, Services,
-};
 use tepui_sim::replicated::{Process, Users};
 use tepui_sim_workloads::network::Addresses;
 

@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
-use tepui_core::model::TaskState;
-use tepui_core::time::Now;
-use tepui_services::{
+use tepui_apps::{
     ActionKind, App, AppView, Change, Changed, Command, Control, DataFate, Deployment, Effect,
     Event, Group, Intent, PathId, Plan, Services, Task, VolumeState,
 };
+use tepui_core::model::TaskState;
+use tepui_core::time::Now;
 
 type Compared = Result<(), String>;
 

@@ -13,14 +13,14 @@ pub(crate) mod volumes;
 
 use crate::successor;
 use std::sync::Arc;
+use tepui_apps::{
+    Answer, App, AppChange, Change, Command, Config, Effect, Error, Event, Intent, Mode, Output,
+    PathId, Plan, Receipt, Reply, Request, Services,
+};
 use tepui_core::access::Rights;
 use tepui_core::scheduler::replicated::{Entries, Replicated, Step};
 use tepui_core::time::Now;
 use tepui_core::wire;
-use tepui_services::{
-    Answer, App, AppChange, Change, Command, Config, Effect, Error, Event, Intent, Mode, Output,
-    PathId, Plan, Receipt, Reply, Request, Services,
-};
 use tepui_sim::replicated::Context;
 use tepui_workload::{Basis, KeyError, RequestKey};
 

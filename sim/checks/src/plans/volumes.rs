@@ -4,12 +4,12 @@
 use super::{Verdict, change_of, require};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tepui_core::scheduler::replicated::{Replicated, Step};
-use tepui_core::time::Now;
-use tepui_services::{
+use tepui_apps::{
     AgentReport, BackupRequest, Change, Command, Error, Force, Intent, PathId, Presence,
     ProcedureControl, ProcedureRequest, Request, Services, UnusedResources, VolumeChange,
 };
+use tepui_core::scheduler::replicated::{Replicated, Step};
+use tepui_core::time::Now;
 
 const SAME: &str = "plans.volume-changes-match-their-requests";
 

@@ -4,7 +4,7 @@ use super::Verdict;
 use super::apps::build_of;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tepui_services::{
+use tepui_apps::{
     ActionKind, App, AppChange, Change, Changed, Definition, Deployment, PathId, Services, Version,
 };
 

@@ -5,12 +5,12 @@
 //! scheduler.
 
 use std::time::Duration;
-use tepui_core::resources::Scalar;
-use tepui_core::rng::Rng;
-use tepui_services::{
+use tepui_apps::{
     App, Backoff, HealthCheck, KillSelection, PathId, Ratio, ReadinessCheck, SINGLE_INSTANCE_LABEL,
     UnreachableStrategy, UpgradeStrategy,
 };
+use tepui_core::resources::Scalar;
+use tepui_core::rng::Rng;
 use tepui_workload::{
     Constraint, Container, ContainerKind, PersistentVolume, Volume, VolumeSource,
 };

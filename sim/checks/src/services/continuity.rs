@@ -6,13 +6,13 @@ use super::{Context, Verdict};
 use crate::successor;
 use crate::tenure::Tenure;
 use std::time::Duration;
+use tepui_apps::{AppView, Config, PathId, Services};
 use tepui_core::ids::{FrameworkId, MasterId};
 use tepui_core::model::MasterInfo;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::Event;
 use tepui_core::scheduler::replicated::{Replicated, Step};
 use tepui_core::time::Now;
-use tepui_services::{AppView, Config, PathId, Services};
 
 /// The tolerance for comparing backoffs. A backoff is stored in wall clock time, from which the
 /// leader's monotonic clock may drift.

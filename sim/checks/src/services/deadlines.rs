@@ -6,11 +6,11 @@ use super::truth::Truth;
 use crate::tenure::Tenure;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use tepui_core::time::{Now, Time};
-use tepui_services::{
+use tepui_apps::{
     Action, ActionKind, AppView, DeploymentId, KillCause, Outcome, PathId, Phase, Rollout,
     Services, Task, Tasks,
 };
+use tepui_core::time::{Now, Time};
 
 const EARLY: &str = "services.nothing-is-early";
 /// The number of crashes that fails a deployment before its deadline.

@@ -14,11 +14,11 @@ use super::{Context, Verdict, enforce};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_core::ids::TaskId;
-use tepui_core::time::Now;
-use tepui_services::{
+use tepui_apps::{
     ActionKind, AppView, DeploymentView, KillCause, PathId, Rollout, Services, Task, Tasks,
 };
+use tepui_core::ids::TaskId;
+use tepui_core::time::Now;
 
 #[derive(Debug, Default)]
 pub(super) struct Decisions {

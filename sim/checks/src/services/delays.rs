@@ -4,7 +4,7 @@
 use super::Verdict;
 use super::truth::Life;
 use std::time::Duration;
-use tepui_services::{Backoff, Version};
+use tepui_apps::{Backoff, Version};
 
 /// The tolerance for rounding, because the scheduler compares times in whole milliseconds.
 const RESOLUTION: Duration = Duration::from_millis(2);

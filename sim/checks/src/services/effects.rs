@@ -5,7 +5,7 @@ use super::{Context, Verdict};
 use crate::plans::{change_of, command_of};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tepui_services::{
+use tepui_apps::{
     ActionKind, Answer, App, AppChange, AppView, Change, Changed, Command, Control, DeploymentView,
     Error, Force, KillCause, Mode, PathId, Request, Selection, Services, Task, Version,
 };

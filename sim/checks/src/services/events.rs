@@ -3,9 +3,9 @@
 
 use super::Verdict;
 use std::collections::{BTreeMap, BTreeSet};
+use tepui_apps::{AppView, DeploymentId, Event, Services};
 use tepui_core::ids::TaskId;
 use tepui_core::model::TaskState;
-use tepui_services::{AppView, DeploymentId, Event, Services};
 
 const PROMISE: &str = "services.events-tell-the-state";
 

@@ -6,8 +6,8 @@ use super::placement::broken_constraint;
 use super::pods::processes;
 use std::collections::BTreeSet;
 use std::time::Duration;
+use tepui_apps::{AppView, PathId, Services};
 use tepui_core::time::{Now, Time};
-use tepui_services::{AppView, PathId, Services};
 use tepui_workload::Agent;
 
 /// Describes a difference between the app definitions and the processes that really run.

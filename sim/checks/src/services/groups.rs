@@ -5,12 +5,12 @@
 use super::apps::{path, pick};
 use super::requests::forced;
 use crate::successor;
+use tepui_apps::{
+    Action, ActionKind, App, Change, Changed, Config, Error, GroupUpdate, Mode, PathId, Services,
+};
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::{Entries, Replicated, Step};
 use tepui_core::time::Now;
-use tepui_services::{
-    Action, ActionKind, App, Change, Changed, Config, Error, GroupUpdate, Mode, PathId, Services,
-};
 
 /// A scheduler together with its stored entries.
 pub(super) struct Experiment<'a> {
@@ -61,7 +61,7 @@ fn put(tiers: Vec<GroupUpdate>) -> Change {
 impl Experiment<'_> {
     pub fn step<T>(
         &mut self,
-        act: impl FnOnce(&mut Services, &mut Step<tepui_services::Output>) -> T,
+        act: impl FnOnce(&mut Services, &mut Step<tepui_apps::Output>) -> T,
     ) -> T {
         let mut step = Step::default();
         let result = act(&mut self.services, &mut step);

@@ -7,9 +7,9 @@ use super::scene::is_alive;
 use super::timeouts::not_late;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tepui_apps::{AppView, Counts, PathId, Services, Task};
 use tepui_core::model::TaskState;
 use tepui_core::time::{Now, Time};
-use tepui_services::{AppView, Counts, PathId, Services, Task};
 
 const PROMISE: &str = "services.instances-are-kept";
 /// Without faults, a task that fits on every agent must be launched within this time.

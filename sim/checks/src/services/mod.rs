@@ -61,7 +61,7 @@ mod words;
 
 pub(crate) use users::Deployers;
 
-type Context<'a> = tepui_sim::replicated::Context<'a, tepui_services::Services>;
+type Context<'a> = tepui_sim::replicated::Context<'a, tepui_apps::Services>;
 
 /// The result of a check. The error holds the name of the violated invariant, and what was found.
 type Verdict = Result<(), (&'static str, String)>;

@@ -5,9 +5,9 @@ use super::truth::Truth;
 use super::{Context, Verdict};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tepui_apps::{App, AppView, Task, Tasks, UnreachableStrategy};
 use tepui_core::ids::TaskId;
 use tepui_core::model::TaskState;
-use tepui_services::{App, AppView, Task, Tasks, UnreachableStrategy};
 
 const PROMISE: &str = "services.unreachable-tasks-get-their-time";
 /// The tolerance for the drift of the leader's clock, and for its tick interval.

@@ -1,9 +1,9 @@
 //! Checks placement constraints and host ports, independently of the scheduler's own code.
 
 use super::Verdict;
+use tepui_apps::App;
 use tepui_core::model::TaskInfo;
 use tepui_core::resources::Value;
-use tepui_services::App;
 use tepui_workload::{Agent, Constraint, Operator};
 
 /// The number of racks in the scenarios, which use the racks `a` and `b`.

@@ -2,13 +2,13 @@
 
 use super::{Context, Verdict};
 use std::time::Duration;
-use tepui_core::executor::{HealthPolicy, Watch};
-use tepui_core::model::TaskState;
-use tepui_core::resources::{Resources, Scalar};
-use tepui_services::{
+use tepui_apps::{
     App, AppView, ContainerStatus, HealthCheck, HealthProtocol, Pod, PodContainer, PodMount,
     PodVolume, PodVolumeSource, Task,
 };
+use tepui_core::executor::{HealthPolicy, Watch};
+use tepui_core::model::TaskState;
+use tepui_core::resources::{Resources, Scalar};
 use tepui_sim::replicated::{Process, Program};
 
 /// The id suffix of the sidecar container, which has no port.

@@ -3,11 +3,11 @@
 use super::adaptive;
 use super::apps::{self, Behaviour, IDS, instances_max, path, pick};
 use std::sync::Arc;
-use tepui_core::rng::Rng;
-use tepui_services::{
+use tepui_apps::{
     Action, ActionKind, App, AppChange, AppView, Change, Command, GroupUpdate, Intent, Mode,
     PathId, Ratio, Request, Selection, Services,
 };
+use tepui_core::rng::Rng;
 
 #[derive(Debug)]
 pub(super) struct Requests {

@@ -9,10 +9,8 @@ use super::placement::{broken_constraint, is_uneven};
 use super::truth::Truth;
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_apps::{ActionKind, App, AppView, DeploymentView, KillCause, KillSelection, Task, Tasks};
 use tepui_core::model::TaskState;
-use tepui_services::{
-    ActionKind, App, AppView, DeploymentView, KillCause, KillSelection, Task, Tasks,
-};
 use tepui_workload::{Agent, Operator};
 
 /// The state of one app after a scheduler step, against which launches and kills are checked.
@@ -27,7 +25,7 @@ pub(super) struct Scene<'a> {
     pub now: Duration,
 }
 
-fn percent(ratio: tepui_services::Ratio) -> usize {
+fn percent(ratio: tepui_apps::Ratio) -> usize {
     (ratio.to_f64() * 100.0).round() as usize
 }
 

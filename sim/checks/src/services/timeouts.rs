@@ -8,10 +8,10 @@ use super::scene::is_alive;
 use crate::tenure::Tenure;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tepui_apps::{AppView, CheckId, Config, KillCause, Task, Tasks};
 use tepui_core::ids::TaskId;
 use tepui_core::model::TaskState;
 use tepui_core::time::{Now, Time};
-use tepui_services::{AppView, CheckId, Config, KillCause, Task, Tasks};
 
 const EARLY: &str = "services.nothing-is-early";
 const LATE: &str = "services.nothing-is-late";

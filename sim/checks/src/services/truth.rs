@@ -9,10 +9,10 @@ use crate::plans::change_of;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_core::ids::TaskId;
-use tepui_services::{
+use tepui_apps::{
     ActionKind, App, Change, CheckId, Deployment, PathId, Probe, Request, Selection, Task, Version,
 };
+use tepui_core::ids::TaskId;
 
 /// In a run without faults, the longest delay between the exit of a process and its report to the
 /// scheduler.

@@ -15,16 +15,16 @@ use super::{Context, continuity, enforce, experiments, goal, placement, pods, wo
 use crate::plans::{self, change_of, command_of};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
+use tepui_apps::{
+    Answer, Change, CheckId, Command, Config, Control, Error, Event, Force, Output, PathId, Probe,
+    ProbeOutcome, ProbeResult, Request, Response, Services, Task,
+};
 use tepui_core::ids::TaskId;
 use tepui_core::message::scheduler::Call;
 use tepui_core::model::{FrameworkInfo, OfferOperation, TaskState};
 use tepui_core::resources::Role;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Failure;
-use tepui_services::{
-    Answer, Change, CheckId, Command, Config, Control, Error, Event, Force, Output, PathId, Probe,
-    ProbeOutcome, ProbeResult, Request, Response, Services, Task,
-};
 use tepui_sim::replicated::{Process, Users};
 
 /// The settings of the simulated users and their cluster, which a scenario can override.
@@ -308,7 +308,7 @@ impl Users for Deployers {
             launch_timeout: self.launch_timeout,
             min_uptime: self.settings.min_uptime,
             keep_volumes: adaptive::KEEP_VOLUMES * u32::from(self.settings.adaptive),
-            reclaim: tepui_services::Reclaim::Always,
+            reclaim: tepui_apps::Reclaim::Always,
             ..Config::default()
         }
     }

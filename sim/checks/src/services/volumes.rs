@@ -4,10 +4,10 @@ use super::apps::path;
 use super::{Context, Verdict};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use tepui_apps::{Retention, Services, Task, VolumeState, VolumeView};
 use tepui_core::ids::TaskId;
 use tepui_core::model::{OfferOperation, ResourceOperation};
 use tepui_core::resources::Resources;
-use tepui_services::{Retention, Services, Task, VolumeState, VolumeView};
 use tepui_sim::replicated::Process;
 
 const PROMISE: &str = "services.volumes-are-kept";

@@ -1,7 +1,7 @@
 //! Describes the users' requests for the timeline.
 
 use super::apps::{Behaviour, build_of};
-use tepui_services::{App, AppChange, Change, Command, Force, Intent, PathId, Request, Selection};
+use tepui_apps::{App, AppChange, Change, Command, Force, Intent, PathId, Request, Selection};
 
 pub(super) fn request(request: &Request) -> String {
     match request {

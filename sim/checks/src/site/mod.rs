@@ -30,6 +30,10 @@ use invariants::group::tracked::Tracked;
 use invariants::group::{duties, marks, tasks};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use tepui_apps::{
+    Answer, Config, Event, Output, Probe, ProbeOutcome, ProbeResult, Reply, Request, Response,
+    Services,
+};
 use tepui_core::ids::AgentId;
 use tepui_core::message::operator::Request as MasterRequest;
 use tepui_core::model::FrameworkInfo;
@@ -37,10 +41,6 @@ use tepui_core::procedure::Phase;
 use tepui_core::resources::Role;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Failure;
-use tepui_services::{
-    Answer, Config, Event, Output, Probe, ProbeOutcome, ProbeResult, Reply, Request, Response,
-    Services,
-};
 use tepui_sim::replicated::{ClusterEvent, Cue, Intervention, Process, Users};
 use tepui_sim_workloads::network::POLL_TOKEN;
 

@@ -1,12 +1,13 @@
 //! Named volumes, and the steps that move and restore volumes.
 
 use crate::{failures, passes, plan, run};
+use tepui_apps::PathId;
 use tepui_core::access::{Action, Object};
 use tepui_core::model::{FrameworkInfo, TaskInfo};
-use tepui_export::{Everything, Export, Framework, Source, Viewer};
-use tepui_services::PathId;
+use tepui_export::{Everything, Export, Framework, Viewer};
 use tepui_sim::machine::SimNode;
 use tepui_sim::run::Outcome;
+use tepui_snapshot::Source;
 
 /// `/shop` has a writer and a reader of one volume.
 fn shop(workload: &str, rest: &str) -> String {

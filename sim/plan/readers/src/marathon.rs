@@ -4,6 +4,7 @@ use crate::{Document, Inventory};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tepui_apps::App as Definition;
 use tepui_core::placement::{Dimension, Shape};
 use tepui_core::resources::Role;
 use tepui_formats::TaskIdParts;
@@ -12,7 +13,6 @@ use tepui_plan::PlanError;
 use tepui_plan::cluster::{Constraint, Task};
 use tepui_plan::input::files::check_count;
 use tepui_plan::input::{Given, UNKNOWN_RULES, Wanted};
-use tepui_services::App as Definition;
 use tepui_workload::{DiskKind, Network, Port, TaskAmounts};
 
 /// The maximum number of instances that one app may have.

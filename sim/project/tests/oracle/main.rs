@@ -16,7 +16,7 @@ fn compose() -> Option<PathBuf> {
     let program = tools.map(|tools| tools.join("compose/bin/docker-compose"));
     let program = program.filter(|path| path.exists());
     if program.is_none() {
-        tepui_check::skip("Docker Compose is missing: run .ci/tools");
+        tepui_needs::skip("Docker Compose is missing: run .ci/tools");
     }
     program
 }
@@ -219,7 +219,7 @@ fn rows(path: &Path) -> Vec<Vec<String>> {
 fn public_files_agree() {
     let (compose, corpus) = (
         compose().unwrap(),
-        tepui_check::shared("compose/corpus").unwrap(),
+        tepui_needs::shared("compose/corpus").unwrap(),
     );
     let mut found = Vec::new();
     let valid = Vec::from_iter(

@@ -9,10 +9,12 @@ use schemars::generate::SchemaSettings;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 use std::path::Path;
-use tepui_core::frameworks::{batch, service};
 use tepui_core::ids::MasterId;
 use tepui_core::model::MasterInfo;
-use tepui_core::{agent, executor, log, master, scheduler};
+use tepui_core::{agent, executor, scheduler};
+use tepui_core_master as master;
+use tepui_core_master::log;
+use tepui_frameworks::{batch, service};
 
 /// Structs that have one key for each variant of an enum, each with the source file of that enum.
 /// The doc comments of the variants describe the keys.

@@ -3,9 +3,9 @@
 use super::Broken;
 use super::occupancy::{Amounts, Occupancy, times};
 use tepui_core::ids::AgentId;
-use tepui_core::master::leading::{ClaimView, Leading};
 use tepui_core::model::Claim;
 use tepui_core::resources::Quantities;
+use tepui_core_master::leading::{ClaimView, Leading};
 
 /// The resources whose sums are compared. Shared volumes make the sum of disk space ambiguous.
 const SUMMED: [&str; 3] = ["cpus", "mem", "gpus"];

@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::ids::{AgentId, FrameworkId};
-use tepui_core::master::leading::ClaimView;
 use tepui_core::model::{Claim, TaskInfo};
 use tepui_core::resources::Quantities;
 use tepui_core::time::{Time, Wall};
+use tepui_core_master::leading::ClaimView;
 
 /// The time from the end of the last victim until the claimant's launch.
 const LAUNCHES_WITHIN: Duration = Duration::from_secs(5);

@@ -16,12 +16,12 @@ use launches::DueLaunch;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tepui_core::ids::{AgentId, FrameworkId, TaskId};
-use tepui_core::master::leading::{ClaimView, Leading, Notice};
 use tepui_core::message::agent::ToAgent;
 use tepui_core::message::operator::Request;
 use tepui_core::model::{Claim, ClaimState};
 use tepui_core::resources::Quantities;
 use tepui_core::time::{Now, Time, Wall};
+use tepui_core_master::leading::{ClaimView, Leading, Notice};
 use timeouts::Clocks;
 
 /// The longest time between two checks of a leader's claims. Each allocation cycle is checked too.

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tepui_core::ids::{AgentId, ExecutorId, FrameworkId, TaskId};
-use tepui_core::master::leading::{AgentPart, Leading};
 use tepui_core::model::TaskState;
 use tepui_core::resources::{Quantities, Resource, Resources, Role, Value};
+use tepui_core_master::leading::{AgentPart, Leading};
 
 /// The agents that have registered with a leader, and their tasks.
 #[derive(Debug)]

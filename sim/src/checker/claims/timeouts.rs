@@ -3,9 +3,9 @@
 
 use super::{Broken, Check, REACTS_WITHIN, holds};
 use std::time::Duration;
-use tepui_core::master::leading::ClaimView;
 use tepui_core::model::ClaimState;
 use tepui_core::time::Time;
+use tepui_core_master::leading::ClaimView;
 
 /// How long a leader waits for capacity that is about to become free, besides the grace period of
 /// the tasks that use it. Only faults make it wait.

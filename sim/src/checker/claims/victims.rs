@@ -2,8 +2,8 @@
 
 use super::occupancy::{Occupant, Occupied, is_marked, times};
 use super::{Broken, Check, Preemption};
-use tepui_core::master::leading::ClaimView;
 use tepui_core::resources::{Quantities, Role};
+use tepui_core_master::leading::ClaimView;
 
 fn parts_on(view: &ClaimView, host: &Occupied) -> u32 {
     let holds = view.status.holds.iter();

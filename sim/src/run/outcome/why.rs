@@ -4,7 +4,7 @@ use crate::framework::{BuiltIn, LogicSpec};
 use crate::machine::{SimNode, Spec};
 use crate::run::Run;
 use tepui_core::allocator::Wanted;
-use tepui_core::master::leading::Waiting;
+use tepui_core_master::leading::Waiting;
 
 /// The maximum number of waiting schedulers that are explained, and of schedulers that an
 /// explanation lists as having running tasks.

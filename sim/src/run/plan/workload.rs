@@ -9,12 +9,13 @@ use crate::units::Span;
 use std::num::NonZeroU32;
 use std::path::Path;
 use std::time::Duration;
-use tepui_core::frameworks::batch::{self, Arrivals};
-use tepui_core::frameworks::{TaskTemplate, execute, service};
+use tepui_core::frameworks::{TaskTemplate, execute};
 use tepui_core::model::{Capabilities, CommandInfo, FrameworkInfo, Label, Wants};
 use tepui_core::resources::{Resources, Role};
 use tepui_core::rng::Rng;
 use tepui_core::scheduler;
+use tepui_frameworks::batch::{self, Arrivals};
+use tepui_frameworks::service;
 
 /// The default failover timeout of `tepui service` and `tepui cron`.
 const FAILOVER_TIMEOUT: Span = Span(Duration::from_secs(604_800));

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
+use tepui_apps::{Event, Task};
 use tepui_core::ids::TaskId;
 use tepui_core::model::TaskState;
 use tepui_core::scheduler::replicated::Replicated;
 use tepui_mesos_v1::{protobuf, v1};
 use tepui_network::{JOIN_NAME, Join, Subnet};
-use tepui_services::{Event, Task};
 use tepui_sim::replicated::{Context, Process};
 
 /// The offsets of the containers' addresses in a host's subnet.

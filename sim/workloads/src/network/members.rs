@@ -4,12 +4,12 @@
 use super::addresses::Addresses;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use tepui_apps::{Event, PathId, Request, RoutingRequest, Services};
 use tepui_core::ids::AgentId;
 use tepui_core::model::{HostRef, TaskState};
 use tepui_core::scheduler::replicated::Replicated;
 use tepui_core::time::Now;
 use tepui_network::{HostEntry, HostReport, Poll, Settings, Subnet, Tunnel};
-use tepui_services::{Event, PathId, Request, RoutingRequest, Services};
 use tepui_sim::replicated::{Context, Process};
 
 /// The token of the wake-up at which [`NetworkHosts::poll`] must be called.

@@ -13,11 +13,11 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 use serde_json::Value;
+use tepui_apps::PathId;
 use tepui_core::resources::Scalar;
 use tepui_core::time::Wall;
 use tepui_jobs::{Counters, DefaultSize, Job, JobName, Post, Schedule, Trigger};
 use tepui_jobs::{parse_duration, parse_time};
-use tepui_services::PathId;
 use tepui_workload::{Constraint, ContainerKind, Conventions, Fetch};
 
 /// The values of fields that a job leaves out, or sets to zero.

@@ -3,7 +3,7 @@
 use super::{Field, from_label};
 use alloc::format;
 use alloc::string::String;
-use tepui_services::{App, Autoscale, PathId, Rollout};
+use tepui_apps::{App, Autoscale, PathId, Rollout};
 
 /// The label that contains `rollout` as JSON, for clients that fail on unknown keys.
 pub const ROLLOUT_LABEL: &str = "TEPUI_ROLLOUT";

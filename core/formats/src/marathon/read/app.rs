@@ -6,8 +6,8 @@ use alloc::borrow::ToOwned;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use tepui_apps::{App, KillSelection, PathId, UnreachableStrategy, UpgradeStrategy};
 use tepui_core::resources::Role;
-use tepui_services::{App, KillSelection, PathId, UnreachableStrategy, UpgradeStrategy};
 use tepui_workload::{Constraint, Fetch, Limit, ResourceLimits};
 
 /// With the value `true`, the app runs one task on every agent that satisfies its constraints. It

@@ -2,7 +2,7 @@
 
 use super::{Field, from_label};
 use core::time::Duration;
-use tepui_services::{App, BackupPolicy, CalendarRetention, RestoreTest};
+use tepui_apps::{App, BackupPolicy, CalendarRetention, RestoreTest};
 
 /// The label that contains `backup` as JSON, for clients that fail on unknown keys.
 pub const BACKUP_LABEL: &str = "TEPUI_BACKUP";

@@ -10,7 +10,7 @@ use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec;
 use serde_json::Value;
-use tepui_services::{App, AppChange, Change, GroupUpdate, Mode, PathId, Version};
+use tepui_apps::{App, AppChange, Change, GroupUpdate, Mode, PathId, Version};
 
 /// Reads an app, a pod or a group as the change that creates or replaces it.
 ///

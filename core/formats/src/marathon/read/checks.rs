@@ -5,7 +5,7 @@ use crate::plain;
 use crate::short::quoted;
 use alloc::string::String;
 use alloc::vec::Vec;
-use tepui_services::{HealthCheck, HealthProtocol, ReadinessCheck};
+use tepui_apps::{HealthCheck, HealthProtocol, ReadinessCheck};
 
 pub const HEALTH_PROTOCOLS: [(&str, HealthProtocol); 7] = [
     ("HTTP", HealthProtocol::Http),

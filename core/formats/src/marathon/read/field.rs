@@ -13,9 +13,9 @@ use alloc::vec::Vec;
 use core::cell::RefCell;
 use core::time::Duration;
 use serde_json::Value;
+use tepui_apps::{PathId, Problem, Ratio};
 use tepui_core::resources::Scalar;
 use tepui_documents::is_for_others;
-use tepui_services::{PathId, Problem, Ratio};
 use tepui_workload::Container;
 
 /// The longest accepted duration, about 30 years.

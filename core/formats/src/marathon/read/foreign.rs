@@ -4,7 +4,7 @@ use super::app::{self, ReadContext};
 use super::{AUTOSCALE_LABEL, Problems, checks, network, pod};
 use alloc::vec::Vec;
 use serde_json::Value;
-use tepui_services::{App, PathId, Problem};
+use tepui_apps::{App, PathId, Problem};
 
 /// The parts of an app or pod definition that could be read, and the problems with the rest.
 #[derive(Clone, Debug)]

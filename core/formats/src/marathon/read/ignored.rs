@@ -2,7 +2,7 @@
 
 use super::Field;
 use alloc::vec::Vec;
-use tepui_services::{App, HealthCheck, HealthProtocol};
+use tepui_apps::{App, HealthCheck, HealthProtocol};
 use tepui_workload::{ContainerKind, Network};
 
 /// Removes the ignored settings from `app`, each with a hint. Call this after all other fields were

@@ -3,7 +3,7 @@
 use super::{Field, from_label};
 use alloc::collections::BTreeMap;
 use alloc::string::ToString;
-use tepui_services::{App, Awaited, Lifecycle, PathId, Restart, UnreachableStrategy};
+use tepui_apps::{App, Awaited, Lifecycle, PathId, Restart, UnreachableStrategy};
 
 /// The label that contains the three keys as JSON, for clients that fail on unknown keys.
 pub const LIFECYCLE_LABEL: &str = "TEPUI_LIFECYCLE";

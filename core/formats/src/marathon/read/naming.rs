@@ -5,7 +5,7 @@ use super::{Field, from_label};
 use alloc::string::String;
 use alloc::vec::Vec;
 use serde_json::Value;
-use tepui_services::{App, Naming};
+use tepui_apps::{App, Naming};
 
 /// The label that contains `stableIdentity` as JSON, for clients that fail on unknown keys.
 pub const IDENTITY_LABEL: &str = "TEPUI_STABLE_IDENTITY";

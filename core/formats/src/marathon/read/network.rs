@@ -12,7 +12,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
-use tepui_services::{App, HealthCheck, HealthProtocol, TargetPort};
+use tepui_apps::{App, HealthCheck, HealthProtocol, TargetPort};
 use tepui_workload::{Container, ContainerKind, NamedNetwork, Network, Port, Protocol};
 
 #[derive(Clone, Copy, PartialEq, Eq)]

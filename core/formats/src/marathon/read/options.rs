@@ -2,7 +2,7 @@
 
 use super::{Field, from_label};
 use crate::options;
-use tepui_services::App;
+use tepui_apps::App;
 use tepui_workload::{Container, ContainerKind, ContainerOptions};
 
 /// Overwrites each option of `app` that is given. `options` are its current ones, which a new

@@ -5,7 +5,7 @@ use crate::short;
 use alloc::boxed::Box;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use tepui_services::{
+use tepui_apps::{
     App, HealthCheck, PathId, Pod, PodContainer, PodMount, PodVolume, PodVolumeSource,
     UnreachableStrategy,
 };

@@ -7,7 +7,7 @@ use alloc::string::{String, ToString};
 use alloc::vec;
 use alloc::vec::Vec;
 use serde_json::Value;
-use tepui_services::{App, Listener, PathId, Publication, Routing, Site, TargetPort, Tls};
+use tepui_apps::{App, Listener, PathId, Publication, Routing, Site, TargetPort, Tls};
 
 /// The label that contains `publish` as JSON, for clients that fail on unknown keys.
 pub const PUBLISH_LABEL: &str = "TEPUI_PUBLISH";

@@ -6,7 +6,7 @@ use crate::Hints;
 use alloc::vec;
 use alloc::vec::Vec;
 use serde_json::Value;
-use tepui_services::{App, PathId, Problem, Version};
+use tepui_apps::{App, PathId, Problem, Version};
 
 /// The change that a `PUT` or `PATCH` request makes to one app.
 #[derive(Clone, Debug)]

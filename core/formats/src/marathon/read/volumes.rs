@@ -6,11 +6,11 @@ use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use tepui_core::model::NAMED_VOLUMES_MAX;
-use tepui_documents::is_for_others;
-use tepui_services::{
+use tepui_apps::{
     App, GroupUpdate, GroupVolume, PathError, PathId, PodVolumeSource, UNSIZED_MIB, VolumeBackup,
 };
+use tepui_core::model::NAMED_VOLUMES_MAX;
+use tepui_documents::is_for_others;
 use tepui_workload::VolumeSource;
 
 const FORM: &str = "write {size: 10Gi}, or nothing for a volume without a size";

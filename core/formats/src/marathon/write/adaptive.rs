@@ -10,7 +10,7 @@ use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use serde_json::{Value, json};
-use tepui_services::{App, Autoscale, Naming, Ratio, Restart, Rollout, Routing};
+use tepui_apps::{App, Autoscale, Naming, Ratio, Restart, Rollout, Routing};
 use tepui_workload::Conventions;
 
 /// Writes the labels, and settings such as `rollout`, `publish` and `aliases`. These settings are

@@ -6,11 +6,11 @@ use crate::plain;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use serde_json::{Value, json};
-use tepui_core::resources::Role;
-use tepui_services::{
+use tepui_apps::{
     App, Definition, HealthCheck, HealthProtocol, KillSelection, PathId, ReadinessCheck,
     UnreachableStrategy,
 };
+use tepui_core::resources::Role;
 use tepui_workload::{Constraint, Fetch, Limit, ResourceLimits};
 
 /// Writes the definition of one version of an app to `json`, without the app's status.

@@ -4,7 +4,7 @@ use super::{Number, Object};
 use crate::marathon::read::{NAMED_PERIODS, PERIOD_UNITS};
 use alloc::format;
 use alloc::string::String;
-use tepui_services::BackupPolicy;
+use tepui_apps::BackupPolicy;
 
 pub fn policy(json: &mut Object<'_>, policy: &BackupPolicy) {
     json.put("every", period(policy.every.as_secs()));

@@ -5,7 +5,7 @@ use super::Object;
 use crate::marathon::read::{DISK_KINDS, INTERNAL_LABEL};
 use alloc::format;
 use alloc::string::String;
-use tepui_services::App;
+use tepui_apps::App;
 use tepui_workload::{
     Container, ContainerKind, LinuxInfo, Mount, Network, PersistentVolume, Port, Volume,
     VolumeSource,

@@ -3,7 +3,7 @@
 use super::Object;
 use crate::marathon::read::{ALIASES_LABEL, IDENTITY_LABEL, SEGMENTS_LABEL};
 use alloc::vec::Vec;
-use tepui_services::Naming;
+use tepui_apps::Naming;
 
 /// Writes the settings as keys of an app or a pod.
 pub fn keys(json: &mut Object<'_>, naming: &Naming) {

@@ -4,8 +4,8 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Serialize, Serializer};
+use tepui_apps::Version;
 use tepui_core::time::Wall;
-use tepui_services::Version;
 
 /// Writes the keys and values of one JSON object to a buffer.
 #[derive(Debug)]

@@ -1,8 +1,8 @@
 //! Writes the definition of a pod in Marathon's JSON format.
 
 use super::{Number, Object, Timestamp, adaptive, app, container};
+use tepui_apps::{App, Definition, HealthCheck, Pod, PodContainer, PodVolume, PodVolumeSource};
 use tepui_core::resources::Role;
-use tepui_services::{App, Definition, HealthCheck, Pod, PodContainer, PodVolume, PodVolumeSource};
 use tepui_workload::{LinuxInfo, Port, TaskAmounts};
 
 /// Writes all keys of one version of a pod. For an ordinary app, writes only the id.

@@ -4,7 +4,7 @@ use super::{Number, Object, array, object};
 use crate::marathon::read::{ALL_GROUPS, ALLOW_FROM_LABEL, PUBLISH_LABEL, TIMEOUTS_LABEL};
 use alloc::vec::Vec;
 use serde_json::json;
-use tepui_services::{Listener, PathId, Publication, Routing, Site, TargetPort, Tls};
+use tepui_apps::{Listener, PathId, Publication, Routing, Site, TargetPort, Tls};
 
 /// Writes the settings as keys of an app or a pod.
 pub fn keys(json: &mut Object<'_>, routing: &Routing) {

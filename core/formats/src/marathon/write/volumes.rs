@@ -3,7 +3,7 @@
 use super::{Object, backup, object};
 use alloc::collections::BTreeMap;
 use serde_json::Value;
-use tepui_services::{GroupVolume, PathId};
+use tepui_apps::{GroupVolume, PathId};
 
 /// Writes a group's key `volumes`.
 pub fn group_volumes(json: &mut Object<'_>, volumes: &[GroupVolume]) {

@@ -1,9 +1,6 @@
 //! Tests compatibility with the formats that nodes of the previous release write and read.
 
 use crate::agent::{Checkpoint, Write};
-use crate::ids::MasterId;
-use crate::log::Ballot;
-use crate::registry::Batch;
 use crate::wire::{self, DecodeError, Format, OLDEST, PREVIOUS, VERSION, former};
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -62,27 +59,4 @@ fn a_new_variant_is_rejected() {
     unknown[2] = 0x7f;
     let error = Format::former().decode::<Write>(&unknown).unwrap_err();
     assert!(matches!(error, DecodeError::Newer { found: VERSION, .. }));
-}
-
-#[test]
-fn a_master_drops_new_fields_of_the_registry_only_if_they_are_zero() {
-    let batch = Batch {
-        expected_version: 3,
-        ballot: Ballot {
-            round: 1,
-            proposer: MasterId(1),
-        },
-        operations: Vec::new(),
-    };
-    let longer = |byte: u8| {
-        let mut bytes = wire::encode(&batch);
-        bytes[2] += 1;
-        bytes.push(byte);
-        bytes
-    };
-    let former = Format::former();
-    assert_eq!(former.decode(&longer(9)), Ok(batch.clone()));
-    assert_eq!(former.decode_exact(&longer(0)), Ok(batch.clone()));
-    let error = former.decode_exact::<Batch>(&longer(9)).unwrap_err();
-    assert!(matches!(error, DecodeError::Newer { .. }), "{error}");
 }

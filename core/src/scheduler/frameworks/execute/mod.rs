@@ -30,7 +30,7 @@ use serde::{Deserialize, Serialize};
 
 /// If a master reports a task's end without the exit status, wait this long for the agent's own
 /// update. Agents repeat an unacknowledged update after 10 s, and again after 20 s.
-const EXIT_STATUS_WAIT: Duration = Duration::from_secs(35);
+pub const EXIT_STATUS_WAIT: Duration = Duration::from_secs(35);
 
 /// The state of one instance of the command that this framework executes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -417,6 +417,3 @@ impl Logic for Execute {
 
     const INVARIANTS: &'static [Invariant<Execute>] = invariants::INVARIANTS;
 }
-
-#[cfg(test)]
-mod tests;

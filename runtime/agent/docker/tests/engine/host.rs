@@ -39,7 +39,7 @@ pub struct Host {
 pub fn host() -> Option<&'static Host> {
     static HOST: OnceLock<Host> = OnceLock::new();
     if !geteuid().is_root() {
-        tepui_check::skip("Docker Engine needs root");
+        tepui_needs::skip("Docker Engine needs root");
         return None;
     }
     if !available(&["dockerd", "busybox", "unshare", "ip"]) {

@@ -20,7 +20,7 @@ fn digest(name: &str) -> Digest {
 /// A store in `directory`, unless the test does not run as root.
 fn open(directory: &Path) -> Option<Arc<Store>> {
     if !rustix::process::geteuid().is_root() {
-        tepui_check::skip("the store needs root");
+        tepui_needs::skip("the store needs root");
         return None;
     }
     Some(Store::open(directory, None, 0).unwrap())

@@ -18,7 +18,7 @@ const SIZE: usize = 3 << 20;
 #[ignore = "started by killed_pulls_leave_only_complete_layers"]
 async fn child() {
     let Ok(arguments) = std::env::var(CHILD) else {
-        return tepui_check::skip("only another test can start this one");
+        return tepui_needs::skip("only another test can start this one");
     };
     let (directory, name) = arguments.split_once(' ').unwrap();
     let images = open(options(Path::new(directory))).unwrap();

@@ -32,7 +32,7 @@ fn options(directory: &Path) -> Options {
 /// returns `None`.
 fn open(options: Options) -> Option<Images> {
     if !rustix::process::geteuid().is_root() {
-        tepui_check::skip("images need root");
+        tepui_needs::skip("images need root");
         return None;
     }
     // Wait until the previous store's lock is released. A child process that another test is

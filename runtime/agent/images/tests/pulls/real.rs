@@ -118,7 +118,7 @@ async fn a_large_image() {
     };
     let large = Path::new("/usr/lib/python3");
     if !large.is_dir() {
-        tepui_check::skip(format!("there is no {}", large.display()));
+        tepui_needs::skip(format!("there is no {}", large.display()));
         return;
     }
     let registry = Registry::start();

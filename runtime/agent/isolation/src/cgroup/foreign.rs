@@ -70,7 +70,7 @@ mod tests {
         let me = std::process::id();
         assert_eq!(found.group_of(me, "no such group"), None);
         let Some(group) = found.group_of(me, "") else {
-            tepui_check::skip("this host has no cgroups");
+            tepui_needs::skip("this host has no cgroups");
             return;
         };
         let statistics = group.statistics(&Limits::new(1.0, 1 << 20));

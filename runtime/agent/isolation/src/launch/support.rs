@@ -289,7 +289,7 @@ mod tests {
     #[test]
     fn mapped_ids_are_found_by_trying() {
         if !geteuid().is_root() {
-            return tepui_check::skip("needs root");
+            return tepui_needs::skip("needs root");
         }
         let directory = tempfile::tempdir().unwrap();
         let of = |layers: &Path| {

@@ -280,7 +280,7 @@ fn control_groups_are_entered_first() {
         .lines()
         .find_map(|line| line.strip_prefix("cgroup2 "));
     let Some(parent) = unified.and_then(|rest| rest.split(' ').next()) else {
-        return tepui_check::skip("needs cgroups of version 2");
+        return tepui_needs::skip("needs cgroups of version 2");
     };
     let parent = std::path::Path::new(parent);
     let group = parent.join(format!("tepui-test-{}", std::process::id()));
@@ -288,7 +288,7 @@ fn control_groups_are_entered_first() {
         return;
     }
     if fs::create_dir(&group).is_err() {
-        tepui_check::skip(format!("cannot create a cgroup in {}", parent.display()));
+        tepui_needs::skip(format!("cannot create a cgroup in {}", parent.display()));
         return;
     }
     let spec = ContainerSpec {

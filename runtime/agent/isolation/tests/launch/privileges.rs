@@ -227,7 +227,7 @@ fn programs_with_32_bits_run_under_the_same_rules() {
     let socketcall = 102;
     let socket = 359;
     if code(None, sched_yield, 0) != 0 {
-        return tepui_check::skip("needs a kernel that runs programs for 32-bit x86");
+        return tepui_needs::skip("needs a kernel that runs programs for 32-bit x86");
     }
     let filter = Seccomp::docker_default(None).unwrap();
     let calls = [(sched_yield, 0), (socket, 38), (socketcall, 1)];

@@ -26,7 +26,7 @@ pub const IDS: IdMap = IdMap {
 pub fn is_root() -> bool {
     let is_root = rustix::process::geteuid().is_root();
     if !is_root {
-        tepui_check::skip("needs root");
+        tepui_needs::skip("needs root");
     }
     is_root
 }

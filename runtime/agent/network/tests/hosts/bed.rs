@@ -28,11 +28,11 @@ pub fn is_available() -> bool {
         "/usr/bin/wg",
     ];
     if let Some(path) = programs.iter().find(|path| !Path::new(path).exists()) {
-        tepui_check::skip(format!("needs {path}"));
+        tepui_needs::skip(format!("needs {path}"));
         return false;
     }
     if !rustix::process::geteuid().is_root() {
-        tepui_check::skip("needs root");
+        tepui_needs::skip("needs root");
         return false;
     }
     true

@@ -21,12 +21,12 @@ fn containers_reach_their_apps_over_wireguard() {
     let tools = env::var_os("TEPUI_TOOLS").map_or_else(beside, PathBuf::from);
     let kernel = tools.join("cloud-kernel");
     if !kernel.join("boot").exists() {
-        tepui_check::skip("needs Debian's cloud kernel, which .ci/tools fetches");
+        tepui_needs::skip("needs Debian's cloud kernel, which .ci/tools fetches");
         return;
     }
     for program in ["/usr/bin/qemu-system-x86_64", "/usr/bin/busybox"] {
         if !Path::new(program).exists() {
-            tepui_check::skip(format!("needs {program}"));
+            tepui_needs::skip(format!("needs {program}"));
             return;
         }
     }

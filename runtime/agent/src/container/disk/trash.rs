@@ -322,7 +322,7 @@ mod tests {
             changed.is_ok_and(|output| output.status.success())
         };
         if !change("+i", &bench.sandbox().join("7")) {
-            tepui_check::skip("this process may not make a file immutable");
+            tepui_needs::skip("this process may not make a file immutable");
             return;
         }
         let failed = bench.delete();
@@ -354,7 +354,7 @@ mod tests {
             let mut mount = Command::new("mount");
             mount.arg("--bind").arg(from).arg(to);
             if !mount.output().unwrap().status.success() {
-                tepui_check::skip("this process may not mount");
+                tepui_needs::skip("this process may not mount");
                 return;
             }
         }
@@ -386,7 +386,7 @@ mod tests {
             output.status.success()
         };
         if !run(&["mount", "--bind", &shared, &shared]) {
-            tepui_check::skip("this process may not mount");
+            tepui_needs::skip("this process may not mount");
             return;
         }
         assert!(run(&["mount", "--make-shared", &shared]));

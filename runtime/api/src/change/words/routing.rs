@@ -7,9 +7,9 @@ use crate::schedulers::Connection;
 use crate::schedulers::protocol::Order;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use tepui_apps::SetupEffect;
 use tepui_core::model::BalancerHost;
 use tepui_network::Settings;
-use tepui_services::SetupEffect;
 
 /// The maximum length of a name or a URL in a sentence, in bytes.
 const NAME_MAX: usize = 500;

@@ -12,7 +12,7 @@ use crate::schedulers::{Connection, absolute};
 use crate::text::{command, counted};
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
-use tepui_services::{Successor, VolumeCondition, VolumeCopy, VolumeEffect};
+use tepui_apps::{Successor, VolumeCondition, VolumeCopy, VolumeEffect};
 
 /// The maximum number of volumes, backups or apps that a preview lists.
 const LISTED_MAX: usize = 50;

@@ -7,8 +7,8 @@ use crate::rights::{Object, Verb};
 use crate::time::Moment;
 use serde::Serialize;
 use std::collections::BTreeMap;
+use tepui_apps::ACME_SECRET_PREFIX;
 use tepui_security::secrets::{self as api, List};
-use tepui_services::ACME_SECRET_PREFIX;
 
 /// The maximum number of users that are named for one secret.
 pub const USERS_MAX: usize = 10;

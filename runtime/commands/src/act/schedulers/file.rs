@@ -3,16 +3,16 @@
 use super::send;
 use crate::failure::{Failure, code};
 use crate::session::Session;
-use crate::things::schedulers::Scheduler;
+use crate::show::schedulers::Scheduler;
 use serde_json::Value;
 use std::io::Read;
 use std::path::Path;
 use tepui_api::change::{Change, Planned};
+use tepui_apps::Problem;
 use tepui_compose::Scope;
 use tepui_core::time::Wall;
 use tepui_documents::Lines;
 use tepui_formats::short::{Expanded, describe};
-use tepui_services::Problem;
 
 /// The maximum size of a file. Masters reject larger requests.
 const FILE_BYTES_MAX: u64 = 1 << 20;

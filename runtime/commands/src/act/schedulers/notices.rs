@@ -1,8 +1,8 @@
 //! Tells the user of a stop that needed SIGKILL, and of an image's data that no volume keeps.
 
 use crate::session::Session;
+use crate::show::schedulers::Scheduler;
 use crate::text::day_clock;
-use crate::things::schedulers::Scheduler;
 use tepui_api::schedulers::{App, AppDetail, ForcedStop, Notices};
 use tepui_api::time::Moment;
 

@@ -11,7 +11,7 @@ use super::{make, report, send, wait};
 use crate::execute::variable;
 use crate::failure::{Failure, code};
 use crate::session::{API, Session};
-use crate::things::schedulers::Scheduler;
+use crate::show::schedulers::Scheduler;
 use crate::world::Request;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;

@@ -2,8 +2,8 @@
 
 use crate::act::steps::absolute;
 use crate::session::Session;
+use crate::show::schedulers::Scheduler;
 use crate::text::plain;
-use crate::things::schedulers::Scheduler;
 use serde_json::Value;
 use std::time::Duration;
 use tepui_api::change::Change;

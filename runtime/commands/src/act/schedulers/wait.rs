@@ -3,8 +3,8 @@
 use super::{Waiting, notices};
 use crate::failure::{Failure, code};
 use crate::session::{Session, encoded};
+use crate::show::schedulers::Scheduler;
 use crate::text::command;
-use crate::things::schedulers::Scheduler;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -14,7 +14,7 @@ use crate::act::steps::consents;
 use crate::contexts::To;
 use crate::failure::Failure;
 use crate::session::Session;
-use crate::things::schedulers::Scheduler;
+use crate::show::schedulers::Scheduler;
 use tepui_api::change::{Change, Done, Planned};
 use tepui_api::error::ErrorCode;
 use tepui_api::routes::change::ChangeOptions;

@@ -12,8 +12,8 @@ use std::ops::ControlFlow::{Break, Continue};
 use std::time::Duration;
 use tepui_api::change::Change;
 use tepui_api::routes::change::ChangeOptions;
+use tepui_apps::CHANGED_VOLUMES_MAX;
 use tepui_core::procedure::Kind;
-use tepui_services::CHANGED_VOLUMES_MAX;
 
 /// Runs the restore test of an app or a named volume.
 pub fn test(session: &mut Session<'_, '_>, name: &str) -> Result<(), Failure> {

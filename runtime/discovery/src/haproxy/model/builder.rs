@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_services::balancer_labels::{self as labels, PortLabels};
+use tepui_apps::balancer_labels::{self as labels, PortLabels};
 
 const HTTPS_PORT: &str = "--https_port";
 /// The group that marathon-lb's documentation uses for load balancers that face the internet.
@@ -175,7 +175,7 @@ impl Builder<'_> {
             }
         }
         if (0..app.ports.len()).any(|index| self.settings.covers(&valid, index)) {
-            for why in tepui_services::balancer_labels::misspelled(&app.labels) {
+            for why in tepui_apps::balancer_labels::misspelled(&app.labels) {
                 let text = format!("{why}. The last valid labels stay in use until you fix it");
                 self.warn(app, &text);
             }

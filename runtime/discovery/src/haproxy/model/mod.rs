@@ -12,7 +12,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
-use tepui_services::PortList;
+use tepui_apps::PortList;
 
 /// The backend that answers for the paths of a published domain that no app serves.
 const UNPUBLISHED: &str = "unpublished";

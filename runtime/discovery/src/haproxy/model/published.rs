@@ -7,8 +7,8 @@ use crate::catalog::{App, Listener, Publication, Site};
 use crate::haproxy::file::digest;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tepui_apps::balancer_labels::{PortLabels, is_word};
 use tepui_network::Zone;
-use tepui_services::balancer_labels::{PortLabels, is_word};
 
 /// What `publish` has claimed, and labels must respect.
 #[derive(Default)]

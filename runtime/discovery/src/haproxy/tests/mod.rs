@@ -73,7 +73,7 @@ fn installed_haproxy() -> Option<PathBuf> {
     let name = std::env::var_os("TEPUI_TEST_HAPROXY").unwrap_or_else(|| "haproxy".into());
     let haproxy = find(PathBuf::from(name));
     if !haproxy.is_absolute() {
-        tepui_check::skip("haproxy is not installed");
+        tepui_needs::skip("haproxy is not installed");
         return None;
     }
     Some(haproxy)

@@ -6,8 +6,8 @@ use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tepui_apps::{HealthCheck, HealthProtocol};
 use tepui_formats::marathon::read::{self, Shown};
-use tepui_services::{HealthCheck, HealthProtocol};
 use tepui_workload::Port as DeclaredPort;
 
 #[derive(Deserialize)]

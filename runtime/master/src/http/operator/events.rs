@@ -6,8 +6,8 @@
 //! queue of every listener. A listener that reads too slowly is disconnected and delays no other.
 
 use super::lists;
-use crate::http::classic::tasks::Task;
 use crate::http::cluster::{Cluster, UsageSums};
+use crate::http::mesos::tasks::Task;
 use crate::http::visible;
 use hyper::body::Bytes;
 use parking_lot::Mutex;
@@ -15,10 +15,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use tepui_core::access::Rights;
 use tepui_core::ids::{AgentId, FrameworkId, TaskId};
-use tepui_core::master::leading::{AgentPart, FrameworkPart, KnownTask, Leading, Notice as Of};
-use tepui_core::master::{MasterNode, Notice};
+use tepui_core::model::OperatorState;
 use tepui_core::model::{FrameworkInfo, Reason, Source, TaskInfo, TaskState, TaskStatus};
-use tepui_core::registry::OperatorState;
+use tepui_core_master::leading::{AgentPart, FrameworkPart, KnownTask, Leading, Notice as Of};
+use tepui_core_master::{MasterNode, Notice};
 use tepui_mesos::convert::{framework, ids, status, task};
 use tepui_mesos::media::Codec;
 use tepui_mesos::recordio;

@@ -2,13 +2,13 @@
 
 use super::document::Document;
 use super::settings::drain_to_v1;
-use crate::http::classic::agents::pid;
 use crate::http::cluster::{Cluster, UsageSums};
+use crate::http::mesos::agents::pid;
 use crate::http::roles;
 use tepui_core::ids::FrameworkId;
-use tepui_core::master::leading::{AgentPart, EndedPart, FrameworkPart};
 use tepui_core::model::AgentInfo;
 use tepui_core::resources::Quantities;
+use tepui_core_master::leading::{AgentPart, EndedPart, FrameworkPart};
 use tepui_mesos::convert::agent::{MESOS_VERSION, agent_capabilities};
 use tepui_mesos::convert::resources::{Form, to_v1};
 use tepui_mesos::convert::time::wall_to_v1;
@@ -17,8 +17,8 @@ use tepui_mesos::v1::master::response::{get_agents, get_executors, get_framework
 use tepui_mesos::v1::{self, value};
 use tepui_process::http::tasks;
 
-pub use crate::http::classic::frameworks::id_of;
-pub use crate::http::classic::tasks::Task;
+pub use crate::http::mesos::frameworks::id_of;
+pub use crate::http::mesos::tasks::Task;
 
 /// A task as the API reports it.
 #[must_use]

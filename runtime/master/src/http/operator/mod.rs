@@ -15,11 +15,11 @@ mod stream;
 pub use events::Events;
 pub use requests::{Outcome, Requests};
 
-use super::classic;
+use super::api::audit;
 use super::cluster::Cluster;
 use super::leader::to_leader;
 use super::master::MasterHttp;
-use super::ui::audit;
+use super::mesos;
 use super::visible;
 use axum::body::Body;
 use axum::extract::{Request, State};
@@ -30,10 +30,10 @@ use axum::routing::any;
 use document::Document;
 use std::time::Duration;
 use tepui_core::access::Action;
-use tepui_core::master::leading::MaintenanceStatus;
-use tepui_core::master::{Input, MasterNode};
 use tepui_core::message::operator;
-use tepui_core::registry::OperatorState;
+use tepui_core::model::OperatorState;
+use tepui_core_master::leading::MaintenanceStatus;
+use tepui_core_master::{Input, MasterNode};
 use tepui_http::server::Routes;
 use tepui_mesos::convert::agent::master_to_v1;
 use tepui_mesos::convert::operation;
@@ -207,7 +207,7 @@ async fn read_file(master: &MasterHttp, call: Call, codec: Codec) -> Response {
     let wanted = call.read_file.unwrap_or_default();
     let path = wanted.path.unwrap_or_default();
     let portion = Portion::new(wanted.offset, wanted.length);
-    match classic::files::portion(master, &path, portion).await {
+    match mesos::files::portion(master, &path, portion).await {
         Err(refused) => refused,
         Ok((data, size)) => encoded(codec, T::ReadFile, |answer| {
             answer.read_file = Some(response::ReadFile {
@@ -219,7 +219,7 @@ async fn read_file(master: &MasterHttp, call: Call, codec: Codec) -> Response {
 }
 
 async fn metrics(master: &MasterHttp, head: &Parts, codec: Codec) -> Response {
-    let Some(metrics) = classic::metrics::all(master, &Caller::in_head(head)).await else {
+    let Some(metrics) = mesos::metrics::all(master, &Caller::in_head(head)).await else {
         return ending();
     };
     encoded(codec, T::GetMetrics, |answer| {

@@ -1,8 +1,8 @@
 //! The permission that each call and each change requires. Both matches list every variant, so a
 //! new variant does not compile until it is given a permission.
 
-use crate::http::classic::metrics::METRICS;
 use crate::http::master::MasterHttp;
+use crate::http::mesos::metrics::METRICS;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tepui_core::access::{Action, Object};

@@ -1,10 +1,10 @@
 //! Converts what operators have set to messages of the v1 API.
 
 use std::collections::BTreeMap;
-use tepui_core::master::leading::MaintenanceStatus;
+use tepui_core::model::OperatorState;
 use tepui_core::model::{self, DrainState, InverseOfferAnswer, MachineId};
-use tepui_core::registry::OperatorState;
 use tepui_core::resources::Quantities;
+use tepui_core_master::leading::MaintenanceStatus;
 use tepui_mesos::convert::ids::framework_id_to_v1;
 use tepui_mesos::convert::offer::unavailability_to_v1;
 use tepui_mesos::convert::resources::scalar_to_v1;

@@ -9,15 +9,15 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::io;
 use std::sync::Arc;
+use tepui_apps::{
+    AgentCall, AgentError, AgentErrorKind, AgentRequest, AgentResponse, BackupCommand, BackupLabel,
+    ExchangedVolume, PlaceWork, StoredBackup, Transfer, VolumeSet,
+};
 use tepui_core::time::Wall;
 use tepui_http::secure::{Expect, connect};
 use tepui_http::{Link, encoded};
 use tepui_process::net::socket::TcpTimeouts;
 use tepui_restic::api;
-use tepui_services::{
-    AgentCall, AgentError, AgentErrorKind, AgentRequest, AgentResponse, BackupCommand, BackupLabel,
-    ExchangedVolume, PlaceWork, StoredBackup, Transfer, VolumeSet,
-};
 use tepui_workload::Agent;
 use tokio::time::{sleep, timeout};
 

@@ -10,11 +10,11 @@ pub use calls::filling_query;
 use crate::instance::{Instance, Leader, Subscription};
 use calls::Caller;
 use std::time::Duration;
-use tepui_core::time::Time;
-use tepui_services::{
+use tepui_apps::{
     AgentError, AgentJobs, AgentResponse, BackupRequest, CopyFailure, Event, JobEffect, Output,
     Reply, Request, Services,
 };
+use tepui_core::time::Time;
 use tepui_spawn::SpawnBoxed;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep};

@@ -8,14 +8,14 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_apps::{
+    AgentError, AgentErrorKind, AgentResponse, BackupContents, BackupLabel, PlaceWork, Repository,
+    SavedState, StoredSnapshot,
+};
 use tepui_core::time::Wall;
 use tepui_http::secure::Expect;
 use tepui_restic::api::{self, Label, Order, Save, Work};
 use tepui_restic::state::Saved;
-use tepui_services::{
-    AgentError, AgentErrorKind, AgentResponse, BackupContents, BackupLabel, PlaceWork, Repository,
-    SavedState, StoredSnapshot,
-};
 use tokio::sync::watch;
 
 const ACCESS_TIMEOUT: Duration = Duration::from_secs(10);

@@ -4,8 +4,8 @@
 use super::place::call_master;
 use crate::instance::Instance;
 use std::time::Duration;
+use tepui_apps::{BackupRequest, PlaceRequest, Request, Services};
 use tepui_restic::api::{REVOKED, REVOKED_WAIT};
-use tepui_services::{BackupRequest, PlaceRequest, Request, Services};
 use tokio::time::sleep;
 
 /// The longest pause between two reads of a scheduler that is busy with other things.

@@ -9,9 +9,9 @@ use parking_lot::Mutex;
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tepui_apps::PathId;
 use tepui_core::access::{self, Action, Rights};
 use tepui_http::Http;
-use tepui_services::PathId;
 use tokio::task::AbortHandle;
 
 /// The maximum number of event streams open at once.

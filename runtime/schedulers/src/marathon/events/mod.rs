@@ -15,8 +15,8 @@ pub use stream::open;
 
 use crate::instance::{Instance, Subscription, Update};
 use std::sync::{Arc, OnceLock};
+use tepui_apps::{Output, Services};
 use tepui_http::{Http, Proxies, Timeouts};
-use tepui_services::{Output, Services};
 use tokio::sync::Mutex;
 
 /// How many of the scheduler's events may wait to be rendered. One step may change 100,000 tasks.

@@ -7,10 +7,10 @@ use crate::marathon::write::{Object, Timestamp, app, backup, deployment, task, v
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use tepui_api::schedulers::Report;
+use tepui_apps::{Definition, Deployment, Event, PathId, Task};
 use tepui_core::ids::TaskId;
 use tepui_core::model::TaskState;
 use tepui_core::time::Wall;
-use tepui_services::{Definition, Deployment, Event, PathId, Task};
 
 struct Publisher<'a> {
     hub: &'a Hub,

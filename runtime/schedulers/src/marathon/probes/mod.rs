@@ -13,11 +13,11 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_http::{Http, Proxies, Request, Stream, Timeouts, TlsConnector, Url};
-use tepui_network::{Settings, Subnet};
-use tepui_services::{
+use tepui_apps::{
     Event, Output, Probe, ProbeOutcome, ProbeProtocol, ProbeResult, Response, Services,
 };
+use tepui_http::{Http, Proxies, Request, Stream, Timeouts, TlsConnector, Url};
+use tepui_network::{Settings, Subnet};
 use tokio::net::TcpStream;
 use tokio::sync::{OnceCell, Semaphore};
 
@@ -189,7 +189,7 @@ impl Prober {
             Verdict::Counts(outcome) => {
                 self.unchecked.remove(task_id);
                 let id = probe.id.clone();
-                let result = tepui_services::Request::Probed(ProbeResult { id, outcome });
+                let result = tepui_apps::Request::Probed(ProbeResult { id, outcome });
                 // Ignore errors: if leadership changed, the next leader runs its own probes.
                 let _ = instance.ask(result).await;
             }

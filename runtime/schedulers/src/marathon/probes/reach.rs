@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
+use tepui_apps::{PathId, RoutingAlert, RoutingAlertKind, Services, Task};
 use tepui_core::ids::TaskId;
 use tepui_core::model::TaskState;
-use tepui_services::{PathId, RoutingAlert, RoutingAlertKind, Services, Task};
 use tokio::net::{TcpStream, UdpSocket};
 
 /// The port that is used to test a route. Hosts refuse connections from the tunnel on all ports,

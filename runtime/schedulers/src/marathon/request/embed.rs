@@ -1,7 +1,7 @@
 //! The query parameter `embed`, which requests optional parts of a response.
 
 use super::Query;
-use tepui_services::AppView;
+use tepui_apps::AppView;
 
 /// The optional parts to include for each app.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -10,8 +10,8 @@ use tepui_acme::{self as acme, Enrollment};
 use tepui_api::change::setup::AcmeSettings;
 use tepui_api::schedulers::Report;
 use tepui_api::schedulers::network::Account;
+use tepui_apps::SetupChange;
 use tepui_formats::marathon::read::Problems;
-use tepui_services::SetupChange;
 
 const KEYS: [&str; 5] = [
     "agreeToTerms",

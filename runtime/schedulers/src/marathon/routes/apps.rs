@@ -10,9 +10,9 @@ use crate::marathon::write::{self, Timestamp};
 use std::slice;
 use std::sync::Arc;
 use tepui_api::schedulers::Report;
+use tepui_apps::{Change, Mode, Version};
 use tepui_core::access::Action;
 use tepui_formats::marathon::read::{self, Problems};
-use tepui_services::{Change, Mode, Version};
 use tepui_workload::Conventions;
 
 /// Responds with the apps in a group and its subgroups, as a JSON list under `key`.
@@ -78,7 +78,7 @@ pub async fn create(call: &Call) -> Answer {
     let apps = vec![(id.clone(), app)];
     let mode = Mode::Create;
     let changed = call.change(Change::Apps { apps, mode }).await?;
-    let body = |json: &mut write::Object<'_>, changed: &tepui_services::Changed| {
+    let body = |json: &mut write::Object<'_>, changed: &tepui_apps::Changed| {
         changed
             .apps
             .iter()

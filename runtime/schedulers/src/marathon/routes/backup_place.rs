@@ -15,10 +15,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tepui_api::schedulers::Report;
 use tepui_api::schedulers::network::{BackupPlace, PendingRestore};
+use tepui_apps::{PathId, ProcedureRequest, RecoveryRequest, Request, Services, SetupChange};
 use tepui_core::model::HostServices;
 use tepui_restic::api::{CLOSE, OPEN, Open};
 use tepui_restic::{Credentials, Place};
-use tepui_services::{PathId, ProcedureRequest, RecoveryRequest, Request, Services, SetupChange};
 
 /// It is below the time for which a master and a follower wait.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(60);

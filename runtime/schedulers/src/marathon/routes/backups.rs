@@ -12,10 +12,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tepui_api::schedulers::Report;
 use tepui_api::schedulers::storage::{Backup, BackupStatus, Backups, ListBackups};
+use tepui_apps::{PathId, VolumeChange};
 use tepui_core::access::Action;
 use tepui_formats::marathon::read::Problems;
 use tepui_http::excerpt;
-use tepui_services::{PathId, VolumeChange};
 
 /// The backups that the caller may see.
 pub async fn listed(call: &Call, question: ListBackups) -> Result<Backups, Error> {

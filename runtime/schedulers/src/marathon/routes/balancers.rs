@@ -11,16 +11,16 @@ use serde_json::Value;
 use tepui_api::change::setup::BalancerSettings;
 use tepui_api::schedulers::Report;
 use tepui_api::schedulers::network::{Balancers, MarkedHost, Registered};
+use tepui_apps::{
+    BalancerReport, PathId, Request, RoutingRequest, ServedCertificate, SetupChange, Traffic,
+    Validity,
+};
 use tepui_core::access::HostId;
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::model::{BalancerHost, HostRef};
 use tepui_core::time::Wall;
 use tepui_formats::marathon;
 use tepui_formats::marathon::read::{Field, Problems};
-use tepui_services::{
-    BalancerReport, PathId, Request, RoutingRequest, ServedCertificate, SetupChange, Traffic,
-    Validity,
-};
 
 const NAME_BYTES_MAX: usize = 255;
 

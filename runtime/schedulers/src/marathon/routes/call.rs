@@ -14,11 +14,11 @@ use axum::response::{IntoResponse, Response};
 use serde_json::Value;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use tepui_apps::{Change, Changed, PathId, Reply, Request, RoutingRequest, Services};
 use tepui_core::model::HostServices;
 use tepui_core::time::Now;
 use tepui_formats::marathon;
 use tepui_process::access::Caller;
-use tepui_services::{Change, Changed, PathId, Reply, Request, RoutingRequest, Services};
 
 pub type Answer = Result<Response, Error>;
 

@@ -8,7 +8,7 @@ use crate::marathon::write::{self, Object};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use tepui_api::schedulers::{Report, Step, StepApp};
-use tepui_services::{Change, Command, Control, DeploymentId, DeploymentView, Services};
+use tepui_apps::{Change, Command, Control, DeploymentId, DeploymentView, Services};
 
 /// All deployments that have not ended, or the one with this id.
 pub async fn list(call: &Call, id: Option<&str>) -> Answer {
@@ -32,7 +32,7 @@ pub async fn list(call: &Call, id: Option<&str>) -> Answer {
         let Some(id) = id else {
             return Ok(json(write::array(all, one)));
         };
-        let found = all.next().ok_or(tepui_services::Error::NoDeployment(id))?;
+        let found = all.next().ok_or(tepui_apps::Error::NoDeployment(id))?;
         Ok(json(write::object(|json| one(json, found))))
     })
     .await?

@@ -6,12 +6,12 @@ use crate::marathon::error::Error;
 use crate::marathon::write::routing::visible_secret;
 use std::collections::BTreeMap;
 use tepui_api::schedulers::{Certificate, Domains, Published, Report};
-use tepui_core::time::{Now, Wall};
-use tepui_process::access::Caller;
-use tepui_services::{
+use tepui_apps::{
     ACME_SECRET_PREFIX, CertificateOrder, Listener, PathId, Publication, Route, Services, Site,
     Tls, Validity,
 };
+use tepui_core::time::{Now, Wall};
+use tepui_process::access::Caller;
 
 /// One entry of an app's `publish`.
 struct Listed {

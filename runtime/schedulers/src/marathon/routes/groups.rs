@@ -7,9 +7,9 @@ use crate::marathon::write::status::Context;
 use crate::marathon::write::{self, Object, Timestamp};
 use axum::response::IntoResponse;
 use std::collections::BTreeSet;
+use tepui_apps::{Change, Definition, GroupUpdate, Mode, PathId, Version};
 use tepui_core::access::Action;
 use tepui_formats::marathon::read;
-use tepui_services::{Change, Definition, GroupUpdate, Mode, PathId, Version};
 
 pub async fn show(call: &Call, id: &str) -> Answer {
     let id = existing("Group", id)?;

@@ -10,14 +10,14 @@ use crate::marathon::write;
 use crate::rights::may_launch;
 use axum::http::StatusCode;
 use std::sync::Arc;
+use tepui_apps::{
+    Affected, Answer, App, Change, Changed, Command, Denial, DeploymentId, Error as Rejected,
+    Intent, PathId, Plan, Reply, Request, Selection, Services,
+};
 use tepui_core::access::{Action, Object, Rights};
 use tepui_core::time::Now;
 use tepui_core::wire;
 use tepui_process::access::Caller;
-use tepui_services::{
-    Affected, Answer, App, Change, Changed, Command, Denial, DeploymentId, Error as Rejected,
-    Intent, PathId, Plan, Reply, Request, Selection, Services,
-};
 use tepui_workload::{Basis, RequestKey};
 use tokio::sync::oneshot;
 

@@ -8,9 +8,9 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use serde_json::{Map, json};
 use std::sync::Arc;
+use tepui_apps::{RoutingAlertKind, Services};
 use tepui_http::server::prometheus::{head, sample};
 use tepui_process::access::Caller;
-use tepui_services::{RoutingAlertKind, Services};
 
 /// The prefix of metric names up to Marathon 1.6.
 const OLD: &str = "service.mesosphere.marathon";

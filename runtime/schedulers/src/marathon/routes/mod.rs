@@ -49,8 +49,8 @@ use axum::response::{IntoResponse, Response};
 use call::{Answer, Call, json};
 use std::sync::Arc;
 use std::time::Instant;
+use tepui_apps::{Mode, Services};
 use tepui_process::access::Caller;
-use tepui_services::{Mode, Services};
 
 /// The headers that Marathon sends with every response.
 const HEADERS: [(&str, &str); 5] = [

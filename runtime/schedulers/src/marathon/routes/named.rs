@@ -5,10 +5,10 @@ use crate::cli::SERVICE;
 use crate::marathon::error::Error;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use tepui_apps::{PathId, Services, VolumeState};
 use tepui_core::access::Action;
 use tepui_core::model::{HostServices, NAMED_VOLUMES_MAX};
 use tepui_http::excerpt;
-use tepui_services::{PathId, Services, VolumeState};
 
 /// Which copy of a named volume a name stands for.
 #[derive(Clone, Copy)]

@@ -12,13 +12,13 @@ use std::sync::Arc;
 use tepui_api::change::setup::NetworkSettings;
 use tepui_api::schedulers::Report;
 use tepui_api::schedulers::network::{App, Host, Network};
+use tepui_apps::{NetworkChange, RoutingAlertKind, Services, SetupChange};
 use tepui_core::access::{self, Action, HostId};
 use tepui_core::model::HostRef;
 use tepui_core::time::Now;
 use tepui_formats::marathon::{self, read::Problems};
 use tepui_network::{Poll, Subnet, Tunnel};
 use tepui_process::access::{Caller, How};
-use tepui_services::{NetworkChange, RoutingAlertKind, Services, SetupChange};
 
 /// Enough for a host that lists all others as unresponsive, in the largest network.
 const POLL_BYTES_MAX: usize = 512 << 10;

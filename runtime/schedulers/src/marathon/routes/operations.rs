@@ -16,15 +16,15 @@ use std::time::Duration;
 use tepui_api::change::data::NewVolume;
 use tepui_api::schedulers::storage::SHORT_ID;
 use tepui_api::view::OperationRow;
+use tepui_apps::{
+    ConvertedVolume, Error as Rejected, PathId, ProcedureControl, ProcedureOrder, RefusalReason,
+    Reply, RestoreSource, Services, VolumeChange, VolumeEffect, VolumeProcedure, VolumeWork,
+};
 use tepui_core::access::Action;
 use tepui_core::ids::AgentId;
 use tepui_core::model::MOUNTS_MAX;
 use tepui_core::procedure::{ProcedureId, Start, TIMEOUT_MAX};
 use tepui_http::excerpt;
-use tepui_services::{
-    ConvertedVolume, Error as Rejected, PathId, ProcedureControl, ProcedureOrder, RefusalReason,
-    Reply, RestoreSource, Services, VolumeChange, VolumeEffect, VolumeProcedure, VolumeWork,
-};
 
 /// The default of `waitSeconds`.
 const WAIT: Duration = Duration::from_secs(300);

@@ -7,8 +7,8 @@
 
 use crate::hints::Hints;
 use std::sync::Arc;
+use tepui_apps::{AppChange, Change, Mode, PathId, Services};
 use tepui_formats::marathon::read::AppUpdate;
-use tepui_services::{AppChange, Change, Mode, PathId, Services};
 
 /// A change that a client has requested: either a complete `Change`, or the app updates from a
 /// `PUT` or `PATCH` request.

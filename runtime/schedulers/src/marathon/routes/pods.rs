@@ -8,10 +8,10 @@ use crate::marathon::write::{self, Object, Timestamp, pod, pod_status};
 use axum::http::{Method, StatusCode};
 use axum::response::IntoResponse;
 use serde_json::Value;
+use tepui_apps::{AppView, Change, Changed, Mode, PathId, Reply, Request, Selection, Version};
 use tepui_core::access::Action;
 use tepui_core::ids::TaskId;
 use tepui_formats::marathon::{self, read};
-use tepui_services::{AppView, Change, Changed, Mode, PathId, Reply, Request, Selection, Version};
 
 pub async fn list(call: &Call, with_status: bool) -> Answer {
     let mut pods = call

@@ -8,9 +8,9 @@ use axum::http::{Method, StatusCode};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
+use tepui_apps::{Group, PathId, Selection};
 use tepui_core::access::{Action, Object};
 use tepui_process::access::{Caller, Need};
-use tepui_services::{Group, PathId, Selection};
 
 /// One example path for each [`Route`], for the server's list of routes.
 pub const PATHS: [&str; 61] = [

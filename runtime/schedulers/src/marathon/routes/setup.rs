@@ -6,10 +6,10 @@ use super::{acme, backup_place};
 use crate::marathon::error::Error;
 use std::sync::Arc;
 use tepui_acme::Enrollment;
+use tepui_apps::{Command, Intent, Plan, Reply, Request, Services, SetupChange};
 use tepui_core::access::Rights;
 use tepui_http::excerpt;
 use tepui_restic::api::Open;
-use tepui_services::{Command, Intent, Plan, Reply, Request, Services, SetupChange};
 use tepui_workload::{Basis, RequestKey};
 
 /// A change, with the credentials that must stay outside the scheduler's state.
@@ -123,7 +123,7 @@ pub async fn apply(
             }
             let plan = services.plan(&intent, &rights, now)?;
             let is_stale = basis.is_some_and(|basis| basis != plan.basis);
-            Ok::<_, tepui_services::Error>(is_stale.then(|| Outcome::Stale(Box::new(plan))))
+            Ok::<_, tepui_apps::Error>(is_stale.then(|| Outcome::Stale(Box::new(plan))))
         };
         if let Some(outcome) = call.read(check).await?? {
             return Ok(outcome);
@@ -155,7 +155,7 @@ pub async fn apply(
             }
             return Ok(Outcome::Repeated);
         }
-        Err(tepui_services::Error::Stale(plan)) => return Ok(Outcome::Stale(plan)),
+        Err(tepui_apps::Error::Stale(plan)) => return Ok(Outcome::Stale(plan)),
         Err(error) => return Err(error.into()),
     }
     match change {

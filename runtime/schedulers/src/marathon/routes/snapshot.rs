@@ -14,11 +14,11 @@ use crate::marathon::write::{alerts, hints};
 use std::slice;
 use std::sync::Arc;
 use tepui_api::schedulers::{AppsReport, StepApp, is_short_version, short_version};
-use tepui_core::time::Now;
-use tepui_process::access::Caller;
-use tepui_services::{
+use tepui_apps::{
     App, AppView, DeploymentId, DeploymentView, PathId, RoutingAlert, Services, Version,
 };
+use tepui_core::time::Now;
+use tepui_process::access::Caller;
 
 /// What the definitions in a list of apps must match.
 #[derive(Default)]

@@ -6,7 +6,7 @@ use crate::marathon::error::Error;
 use crate::marathon::events;
 use crate::marathon::write::{self, Object};
 use std::sync::Arc;
-use tepui_services::Request;
+use tepui_apps::Request;
 
 pub fn stream(call: &Call) -> Answer {
     let hangup = call.head.extensions.get::<Hangup>().cloned();

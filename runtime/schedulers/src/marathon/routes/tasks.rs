@@ -6,11 +6,11 @@ use crate::marathon::error::Error;
 use crate::marathon::request::Embed;
 use crate::marathon::write::{self, task};
 use axum::response::IntoResponse;
+use tepui_apps::{AppView, Change, PathId, Reply, Request, Selection};
 use tepui_core::access::Action;
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::model::TaskState;
 use tepui_formats::marathon::read;
-use tepui_services::{AppView, Change, PathId, Reply, Request, Selection};
 
 pub async fn of_all(call: &Call) -> Answer {
     of_group(call, PathId::root()).await

@@ -8,9 +8,9 @@ use axum::http::header;
 use axum::response::IntoResponse;
 use std::collections::BTreeMap;
 use std::slice;
+use tepui_apps::{PathId, Services};
 use tepui_core::access::Action;
 use tepui_formats::marathon::read::Field;
-use tepui_services::{PathId, Services};
 use tepui_usage_history::{AppUsage, MARKS_MAX, Mark, Range};
 
 /// The longest id of an app or a task in a load balancer's report.

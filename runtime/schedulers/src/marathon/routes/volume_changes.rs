@@ -6,7 +6,7 @@ use crate::marathon::error::Error;
 use axum::http::StatusCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tepui_services::{
+use tepui_apps::{
     AgentReport, Command, Error as Rejected, Intent, RefusalReason, Reply, Request, Services,
     VolumeChange, VolumeEffect,
 };
@@ -119,7 +119,7 @@ impl Call {
     /// the masters know when a secret was set.
     pub async fn previewed_effects(
         &self,
-        plan: &tepui_services::Plan,
+        plan: &tepui_apps::Plan,
     ) -> Result<Vec<VolumeEffect>, Error> {
         let mut effects = Vec::from_iter(plan.volume_effects().cloned());
         if !matches!(effects.first(), Some(VolumeEffect::Start(plan)) if plan.backup.is_some()) {

@@ -14,16 +14,16 @@ use std::sync::Arc;
 use tepui_api::schedulers::Report;
 use tepui_api::schedulers::named::NamedDetails;
 use tepui_api::schedulers::storage::{Listed, Mounted, Volume};
+use tepui_apps::{
+    Change, GroupVolume, NamedVolumeView, PathId, Reclaim, Reply, Request, Retention, Services,
+    VolumeChange, VolumeView,
+};
 use tepui_core::access::Action;
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::resources::Role;
 use tepui_core::time::Now;
 use tepui_formats::marathon::read::Problems;
 use tepui_process::access::Caller;
-use tepui_services::{
-    Change, GroupVolume, NamedVolumeView, PathId, Reclaim, Reply, Request, Retention, Services,
-    VolumeChange, VolumeView,
-};
 
 /// The id in a path that stands for the named volume in the parameter `name`. No key looks like it.
 const BY_NAME: &str = "named";

@@ -23,12 +23,12 @@ use axum::response::Response;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
 use serde_json::Value;
+use tepui_apps::{Config, Services};
 use tepui_core::resources::Role;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::{Entries, Replicated};
 use tepui_core::time::{Now, Time, Wall};
 use tepui_process::access::{Caller, Identity};
-use tepui_services::{Config, Services};
 
 struct Api(Router);
 

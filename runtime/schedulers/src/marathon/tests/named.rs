@@ -6,6 +6,7 @@ use crate::marathon::Settings;
 use axum::Extension;
 use serde_json::{Value, json};
 use std::sync::Arc;
+use tepui_apps::{Config, Intent, Request, Services};
 use tepui_core::access::{Rights, Verb};
 use tepui_core::ids::{AgentId, FrameworkId, MasterId, OfferId};
 use tepui_core::model::{MasterInfo, Offer};
@@ -16,7 +17,6 @@ use tepui_core::scheduler::replicated::{Entries, Replicated, Step};
 use tepui_core::time::{Now, Time, Wall};
 use tepui_documents::Kind;
 use tepui_process::access::{Caller, How, Identity};
-use tepui_services::{Config, Intent, Request, Services};
 
 const SHOP: &str = "\
 id: /shop

@@ -9,12 +9,12 @@ use futures_util::future::join_all;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Instant;
+use tepui_apps::Services;
 use tepui_core::access::{HostId, TokenId, Verb};
 use tepui_core::ids::AgentId;
 use tepui_core::wire;
 use tepui_network::{HostReport, POLL_WAIT, Poll, Update, View};
 use tepui_process::access::{Caller, How, Identity};
-use tepui_services::Services;
 
 const POLL: &str = "POST /v2/network/poll";
 

@@ -19,11 +19,11 @@ use tepui_api::schedulers::{
     Call, Extras, ListApps, ListDeployments, ShowApp, ShowAppPage, ShowGroup, ShowNotices,
     short_version,
 };
+use tepui_apps::{AppView, Failure, Health, PathId, Task};
 use tepui_core::access::Verb;
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::model::TaskState;
 use tepui_core::time::Wall;
-use tepui_services::{AppView, Failure, Health, PathId, Task};
 use tepui_workload::Agent;
 
 fn add_task_and_failure(view: &mut AppView) {

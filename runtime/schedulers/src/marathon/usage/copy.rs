@@ -7,9 +7,9 @@ use std::io::{self, BufReader, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::time::Duration;
+use tepui_apps::Services;
 use tepui_core::wire;
 use tepui_http::secure::Expect;
-use tepui_services::Services;
 use tepui_usage_history::{APPS_MAX, Page};
 use tokio::time::timeout;
 

@@ -15,9 +15,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
+use tepui_apps::{Definition, Event, KillCause, Output, PathId, Services};
 use tepui_core::model::TaskState;
 use tepui_core::wire;
-use tepui_services::{Definition, Event, KillCause, Output, PathId, Services};
 use tepui_usage_history::{AppSample, AppUsage, History, Range, Requested, Subject};
 use tepui_workload::Limit;
 

@@ -9,9 +9,9 @@ use futures_util::{StreamExt, stream};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_apps::{AppView, PathId, Services, Task, VolumeState, VolumeView};
 use tepui_core::ids::TaskId;
 use tepui_core::model::TaskState;
-use tepui_services::{AppView, PathId, Services, Task, VolumeState, VolumeView};
 use tepui_usage_history::{AppSample, InstanceSample, Period, VolumeUsage};
 use tokio::time::{Instant, sleep, sleep_until};
 

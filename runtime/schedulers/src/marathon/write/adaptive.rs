@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 use tepui_api::schedulers::{Autoscale, FailedDeployment, Rollout};
-use tepui_services::{AppView, LoadView, Outcome, Phase, RolloutView};
+use tepui_apps::{AppView, LoadView, Outcome, Phase, RolloutView};
 
 pub fn autoscale(view: &AppView, load: &LoadView) -> Autoscale {
     let cpus = view.definition.app.cpus.milli() as f64;

@@ -3,7 +3,7 @@
 
 use crate::marathon::volumes::Measurements;
 use tepui_api::schedulers::{self as api, AppsReport, VolumeAlert};
-use tepui_services::{AppView, DataWarning, PathId, RoutingAlert, RoutingAlertKind};
+use tepui_apps::{AppView, DataWarning, PathId, RoutingAlert, RoutingAlertKind};
 
 const ALERTS_MAX: usize = 1_000;
 

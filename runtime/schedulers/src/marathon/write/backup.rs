@@ -2,7 +2,7 @@
 
 use super::volume::{app_id, name};
 use tepui_api::schedulers::storage;
-use tepui_services::{Availability, Backup, BackupStatus, BackupView};
+use tepui_apps::{Availability, Backup, BackupStatus, BackupView};
 
 pub fn backup(backup: &Backup) -> storage::Backup {
     backup.into()

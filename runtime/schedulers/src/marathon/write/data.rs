@@ -2,7 +2,7 @@
 
 use super::Object;
 use std::collections::BTreeMap;
-use tepui_services::{Changed, DataFate, LeftVolume, VolumeDifference};
+use tepui_apps::{Changed, DataFate, LeftVolume, VolumeDifference};
 
 /// Writes the keys of `tepui`. A flag that is false and a list that is empty are left out.
 pub fn additions(json: &mut Object<'_>, changed: &Changed, is_dry_run: bool) {

@@ -3,7 +3,7 @@
 use super::{Object, Timestamp, app, pod, task};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tepui_services::{Action, AppDifference, Definition, Deployment, DeploymentView, PathId};
+use tepui_apps::{Action, AppDifference, Definition, Deployment, DeploymentView, PathId};
 
 /// Above this many apps, a deployment's plan omits the definitions. The plan is repeated in several
 /// events, and would overflow a subscriber's mailbox.

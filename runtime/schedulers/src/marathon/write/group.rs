@@ -2,8 +2,8 @@
 
 use super::{Object, Timestamp, pod};
 use crate::marathon::request::GroupEmbed;
+use tepui_apps::{Definition, Group, PathId};
 use tepui_formats::marathon::write::group_volumes;
-use tepui_services::{Definition, Group, PathId};
 
 /// Writes a group as JSON. The callback `app` writes the keys of each of its apps. `enforceRole` is
 /// left out unless it is set, because marathon-python would fail on it. For the same reason,

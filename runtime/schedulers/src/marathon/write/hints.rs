@@ -4,7 +4,7 @@
 use super::status::Context;
 use std::collections::{BTreeMap, BTreeSet};
 use tepui_api::schedulers::{AppsReport, Hint};
-use tepui_services::{App, AppView, Group, PathId};
+use tepui_apps::{App, AppView, Group, PathId};
 
 const HINTS_MAX: usize = 50;
 

@@ -4,8 +4,8 @@ use super::{Object, Timestamp, backup, object};
 use crate::marathon::agent_jobs::filling_query;
 use tepui_api::schedulers::Report;
 use tepui_api::schedulers::operations::Upload;
+use tepui_apps::{PathId, PlanWarning, PlannedCopy, UPLOAD_LEASE, VolumePlan, VolumeProcedure};
 use tepui_core::procedure::Kind;
-use tepui_services::{PathId, PlanWarning, PlannedCopy, UPLOAD_LEASE, VolumePlan, VolumeProcedure};
 
 pub fn one(procedure: &VolumeProcedure) -> Vec<u8> {
     object(|json| fields(json, procedure))

@@ -1,10 +1,10 @@
 //! The state of a pod, of its instances and of their containers.
 
 use super::{Object, Timestamp, pod, task};
+use tepui_apps::{AppView, Failure, Health, Pod, Task};
 use tepui_core::model::TaskState;
 use tepui_core::resources::Role;
 use tepui_core::time::Wall;
-use tepui_services::{AppView, Failure, Health, Pod, Task};
 use tepui_workload::{Network, Port, TaskAmounts};
 
 /// Writes Marathon's `PodStatus`. `why` is the reason if the pod's instances do not match its

@@ -1,8 +1,8 @@
 //! Writes the JSON of Marathon's launch queue, which lists the apps that wait for offers.
 
 use super::{Number, Object, Timestamp, app, pod};
+use tepui_apps::QueueEntry;
 use tepui_core::resources::{AttributeValue, Ranges, Role, Value};
-use tepui_services::QueueEntry;
 use tepui_workload::{FunnelRow, UnusedOffer};
 
 pub fn entry(json: &mut Object<'_>, entry: &QueueEntry, with_offers: bool, with_tepui: bool) {

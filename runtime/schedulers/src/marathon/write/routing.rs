@@ -5,13 +5,13 @@ use crate::marathon::addresses::{Address, classify};
 use crate::marathon::probes::Unchecked;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tepui_apps::{
+    ACME_SECRET_PREFIX, AppView, Listener, Publication, Route, RoutingAlert, Services, Task, Tls,
+};
 use tepui_core::access::{self, Action};
 use tepui_core::model::TaskState;
 use tepui_core::time::Now;
 use tepui_process::access::Caller;
-use tepui_services::{
-    ACME_SECRET_PREFIX, AppView, Listener, Publication, Route, RoutingAlert, Services, Task, Tls,
-};
 
 /// The value of an app's key `routing`.
 #[derive(Clone, Debug)]

@@ -7,9 +7,9 @@
 use crate::marathon::request::Query;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use tepui_apps::{AppView, Task};
 use tepui_core::model::TaskState;
 use tepui_core::words::counted;
-use tepui_services::{AppView, Task};
 
 /// The maximum number of hosts listed in one message.
 const HOSTS_NAMED: usize = 3;

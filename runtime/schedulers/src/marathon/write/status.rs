@@ -7,12 +7,10 @@ use crate::marathon::request::Embed;
 use crate::marathon::volumes::Measurements;
 use std::collections::BTreeMap;
 use tepui_api::schedulers::{ForcedStop, LastRun, Notices, Progress, Report};
+use tepui_apps::{AppView, Failure, LoadView, PathId, RolloutView, Services, StepOutcome, Task};
 use tepui_core::model::TaskState;
 use tepui_core::time::{Now, Wall};
 use tepui_process::access::Caller;
-use tepui_services::{
-    AppView, Failure, LoadView, PathId, RolloutView, Services, StepOutcome, Task,
-};
 
 /// How long a failure counts as recent. The masters use the same period.
 const LATELY_MILLIS: i64 = 10 * 60 * 1000;

@@ -3,10 +3,10 @@
 use super::{Object, Timestamp, pod_status};
 use std::fmt::Write;
 use tepui_api::schedulers::{InstanceIdentity, Report, Service};
+use tepui_apps::{App, AppView, Health, KillCause, ReadinessResult, Task};
 use tepui_core::ids::TaskId;
 use tepui_core::model::TaskState;
 use tepui_formats::TaskIdParts;
-use tepui_services::{App, AppView, Health, KillCause, ReadinessResult, Task};
 use tepui_workload::{CheckResult, Container};
 
 /// Writes a task. `current` is its app's latest definition, whose service ports may have changed

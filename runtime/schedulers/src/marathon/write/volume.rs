@@ -2,10 +2,10 @@
 
 use tepui_api::schedulers::named::{MountingApp, NamedDetails, OtherTask};
 use tepui_api::schedulers::storage::{self, Mounted, Volume};
-use tepui_core::ids::TaskId;
-use tepui_services::{
+use tepui_apps::{
     Deletion, GroupVolume, NamedVolumeView, PathId, Services, StrayView, UNSIZED_MIB,
 };
+use tepui_core::ids::TaskId;
 
 /// The key `appId` for the owner of a volume. It is empty for a named volume.
 pub fn app_id(owner: &PathId) -> String {

@@ -5,16 +5,16 @@ use crate::cli::supervisor::print;
 use std::io::{self, IsTerminal, Write};
 use std::path::Path;
 use tepui_api::time::{Moment, span};
+use tepui_apps::Repository;
 use tepui_core::model::HostServices;
-use tepui_core::registry::Registry;
 use tepui_core::scheduler::replicated::Entries;
 use tepui_core::wire;
 use tepui_core::words::counted;
+use tepui_core_master::registry::Registry;
 use tepui_process::cli::{Failure, report};
 use tepui_restic::api::Label;
 use tepui_restic::state::Saved;
 use tepui_restic::{Cause, Error, Place, RecoveryKey, Restic};
-use tepui_services::Repository;
 
 /// What the app scheduler had.
 pub(super) struct Parts {
@@ -69,7 +69,7 @@ impl Parts {
                 listed => Ok(listed?.iter().filter_map(Label::of).collect()),
             }
         };
-        let repositories = tepui_services::export::repositories(&entries).map_err(failed)?;
+        let repositories = tepui_apps::export::repositories(&entries).map_err(failed)?;
         let mut volumes = Vec::new();
         for (index, repository) in repositories.iter().enumerate() {
             if index % 10 == 9 {

@@ -20,10 +20,10 @@ use std::path::Path;
 use std::process::{ExitCode, Output};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
+use tepui_apps::{PathId, Phase};
 use tepui_core::rng::Rng;
 use tepui_core::time::{Now, Time};
 use tepui_export::{AgentState, Export, Framework};
-use tepui_services::{PathId, Phase};
 
 /// How long a change may take to complete, both on the real cluster and in its rehearsals.
 pub const WITHIN: Duration = Duration::from_secs(90);

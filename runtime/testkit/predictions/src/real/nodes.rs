@@ -11,15 +11,15 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
+use tepui_apps::Reclaim;
 use tepui_core::model::AgentInfo;
-use tepui_core::registry::OperatorState;
+use tepui_core::model::OperatorState;
 use tepui_core::resources::Resource;
 use tepui_export::Export;
 use tepui_harness::client::Client;
 use tepui_harness::http::{Connection, request_head};
 use tepui_harness::node::Running;
 use tepui_harness::ports::free_ports;
-use tepui_services::Reclaim;
 
 /// The flags for every agent. They turn off cgroups for tasks, because many test clusters share
 /// this host.

@@ -8,7 +8,7 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{env, fs, thread};
-use tepui_services::PathId;
+use tepui_apps::PathId;
 
 /// The command of a health check that the agent runs.
 pub const CHECK: &str = "test -e \"$MESOS_SANDBOX/healthy\"";

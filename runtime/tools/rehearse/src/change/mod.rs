@@ -12,11 +12,11 @@ use crate::flags::{Flags, Programs};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tepui_apps::{NETWORK_POLLING, Services};
 use tepui_commands::code;
 use tepui_core::resources::Role;
 use tepui_core::rng::SplitMix64;
 use tepui_process::cli::Failure;
-use tepui_services::{NETWORK_POLLING, Services};
 
 /// The maximum number of instances in a rehearsal. Larger rehearsals take minutes, and more memory
 /// than most computers have.

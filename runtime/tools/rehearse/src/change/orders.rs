@@ -9,6 +9,7 @@ use crate::flags::Flags;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tepui_apps::{App, AppChange, Change, Changed, Error, Intent, Mode, PathId, Request, Services};
 use tepui_core::scheduler::replicated::{Replicated, Step};
 use tepui_core::time::{Now, Time};
 use tepui_definitions::refusal;
@@ -16,9 +17,6 @@ use tepui_export::{Framework, Gap};
 use tepui_formats::is_job;
 use tepui_jobs::Job;
 use tepui_process::cli::Failure;
-use tepui_services::{
-    App, AppChange, Change, Changed, Error, Intent, Mode, PathId, Request, Services,
-};
 
 /// The placeholder command for an app whose program differs from the one that currently runs.
 const NEW_PROGRAM: &str = "new program";

@@ -6,6 +6,9 @@ use super::resources::ports;
 use super::{Hosts, TAKEN_AT, failure};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tepui_apps::{
+    App, AppChange, Change, Command, Config, Intent, Mode, Output, Reply, Request, Services, export,
+};
 use tepui_core::ids::{AgentId, FrameworkId, MasterId, OfferId};
 use tepui_core::message::scheduler::Call;
 use tepui_core::model::{
@@ -16,9 +19,6 @@ use tepui_core::scheduler::Event;
 use tepui_core::scheduler::replicated::{Entries, Replicated, Step};
 use tepui_core::time::{Now, Time};
 use tepui_export::{Apps, Executor, Framework, Scheduler, Task};
-use tepui_services::{
-    App, AppChange, Change, Command, Config, Intent, Mode, Output, Reply, Request, Services, export,
-};
 use tepui_workload::SecretVersions;
 
 const NOW: Now = Now {

@@ -9,13 +9,13 @@ use resources::{Host, amounts};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tepui_apps::PathId;
 use tepui_core::ids::{AgentId, ExecutorId, FrameworkId, TaskId};
 use tepui_core::model::{AgentMark, Capabilities, FrameworkInfo, Quota, TaskState};
 use tepui_core::resources::{Resources, Role, Scalar};
 use tepui_core::time::Wall;
 use tepui_export::{Executor, Export, Framework, Gap, Scheduler, Task, without_program};
 use tepui_formats::TaskIdParts;
-use tepui_services::PathId;
 use tepui_workload::SecretVersions;
 
 /// An arbitrary time. A 0.2.0 snapshot has no timestamp, and nothing in it depends on one.
@@ -46,7 +46,7 @@ pub(crate) fn export(copy: &Value) -> Result<Export, String> {
         taken_at: TAKEN_AT,
         gaps: [Gap::Described].into(),
         // These were the defaults of release 0.2.0.
-        settings: tepui_core::master::leading::Config::of_mesos(),
+        settings: tepui_core_master::leading::Config::of_mesos(),
         secrets: SecretVersions::new(BTreeMap::new()),
         ..Export::default()
     };

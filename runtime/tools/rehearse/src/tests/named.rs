@@ -2,9 +2,9 @@
 
 use super::troubled::saved;
 use serde_json::json;
+use tepui_apps::Access;
 use tepui_capacity::sample::{Cluster, agent_id, app, group, path, with_mount};
 use tepui_export::Export;
-use tepui_services::Access;
 
 /// `/shop` takes both CPUs of `host0`, and `host1` is empty.
 fn full_host() -> Export {

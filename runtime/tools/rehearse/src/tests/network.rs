@@ -2,10 +2,10 @@
 
 use super::Directory;
 use serde_json::{Value, json};
+use tepui_apps::{Request, RoutingRequest};
 use tepui_capacity::sample::{Cluster, agent_id};
 use tepui_core::model::HostRef;
 use tepui_network::{HostReport, Poll, Settings, Tunnel};
-use tepui_services::{Request, RoutingRequest};
 
 /// Two agents with 4 CPUs, of which the second cannot use the network.
 fn saved() -> Directory {

@@ -3,13 +3,13 @@
 
 use super::Directory;
 use std::time::Duration;
+use tepui_apps::placement::Reliability;
+use tepui_apps::{App, Command, Control, ReadinessCheck, Request};
 use tepui_capacity::sample::{self, Cluster, agent_id, put};
 use tepui_capacity::{Capacity, Outage, Uncertainty, Verdict};
 use tepui_core::model::Quota;
 use tepui_core::resources::{Resources, Scalar};
 use tepui_export::{AgentState, Export};
-use tepui_services::placement::Reliability;
-use tepui_services::{App, Command, Control, ReadinessCheck, Request};
 
 fn web(cmd: &str) -> App {
     App {

@@ -8,8 +8,8 @@ use tepui_api::routes::access::secrets::{self, SecretRow, USERS_MAX, name};
 use tepui_api::routes::access::users::{User, Users};
 use tepui_api::routes::access::{Filtered, Servers};
 use tepui_api::{Context, Refusal, Response, Stop};
+use tepui_apps::ACME_SECRET_PREFIX;
 use tepui_security::secrets::{self as api, Delete, List, Set, Value};
-use tepui_services::ACME_SECRET_PREFIX;
 
 #[derive(Template)]
 #[template(path = "access/secrets.html")]

@@ -4,10 +4,10 @@ use super::Host;
 use crate::network::Context;
 use crate::network::checks::Snapshot;
 use std::time::Duration;
+use tepui_apps::{Request, RoutingRequest};
 use tepui_core::model::HostRef;
 use tepui_network::host::{PollerInput, RESPONSE_TIMEOUT};
 use tepui_network::{HeldPoll, Poll, Update};
-use tepui_services::{Request, RoutingRequest};
 
 const RESPONSE_TAKES_MAX: Duration = Duration::from_millis(800);
 

@@ -4,8 +4,8 @@ use super::Host;
 use crate::network::Context;
 use std::ops::Range;
 use std::time::Duration;
+use tepui_apps::{Change, Intent, PathId, Request, RoutingRequest};
 use tepui_core::rng::Rng;
-use tepui_services::{Change, Intent, PathId, Request, RoutingRequest};
 
 const FAULT_LASTS_MAX: Duration = Duration::from_secs(20);
 

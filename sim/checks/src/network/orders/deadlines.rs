@@ -7,7 +7,7 @@ use crate::network::ca::World;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tepui_acme::Job;
-use tepui_services::Services;
+use tepui_apps::Services;
 
 pub(super) const ORDER_TAKES_MAX: Duration = Duration::from_secs(180);
 const ENROLLMENT_TAKES_MAX: Duration = Duration::from_secs(20);

@@ -12,8 +12,8 @@ use self_checks::SelfChecks;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tepui_acme::{CaCall, Call, Change, Error, Job, Reply};
+use tepui_apps::{Acme, OrderStep, Services};
 use tepui_core::time::{Wall, doubled};
-use tepui_services::{Acme, OrderStep, Services};
 use windows::{Plan, Review, Reviews};
 
 const FIRST_WAIT: Duration = Duration::from_secs(2 * 60);

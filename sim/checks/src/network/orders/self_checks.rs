@@ -5,8 +5,8 @@ use crate::network::Context;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tepui_acme::Job;
+use tepui_apps::{Acme, Services};
 use tepui_core::time::Now;
-use tepui_services::{Acme, Services};
 
 const ATTEMPTS_MAX: usize = 8;
 const ATTEMPTS_MAX_FOR_FIRST_OF_GROUP: usize = 16;

@@ -5,8 +5,8 @@ use super::super::truth::Truth;
 use super::super::{Context, Verdict};
 use super::rollouts::Rollouts;
 use std::collections::{BTreeMap, BTreeSet};
+use tepui_apps::{AppView, Outcome, PathId, RolloutView, Services, Task, Version};
 use tepui_core::ids::TaskId;
-use tepui_services::{AppView, Outcome, PathId, RolloutView, Services, Task, Version};
 
 const PROMISE: &str = "services.forced-changes-approve-nothing";
 

@@ -9,13 +9,13 @@ use super::super::{Context, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_core::model::{OfferOperation, ResourceOperation, TaskState};
-use tepui_core::resources::{Resource, Resources, Scalar};
-use tepui_core::time::Wall;
-use tepui_services::{
+use tepui_apps::{
     App, AppView, Change, KillCause, PathId, Request, Retention, Selection, Services, Task,
     VolumeState, VolumeView,
 };
+use tepui_core::model::{OfferOperation, ResourceOperation, TaskState};
+use tepui_core::resources::{Resource, Resources, Scalar};
+use tepui_core::time::Wall;
 
 pub const KEEP_VOLUMES: Duration = Duration::from_secs(50);
 

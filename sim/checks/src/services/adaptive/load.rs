@@ -5,9 +5,9 @@ use super::reaction::{Accepted, Reactions};
 use crate::plans::change_of;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tepui_apps::{AppChange, AppView, Change, PathId, Request, Services, Traffic, Version};
 use tepui_core::ids::TaskId;
 use tepui_core::rng::Rng;
-use tepui_services::{AppChange, AppView, Change, PathId, Request, Services, Traffic, Version};
 
 pub const DOWN_AFTER: Duration = Duration::from_secs(4);
 pub const SLEEP_AFTER: Duration = Duration::from_secs(8);

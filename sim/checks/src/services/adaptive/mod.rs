@@ -35,8 +35,8 @@ use super::truth::Truth;
 use super::{Context, Verdict, pods};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tepui_apps::{AppView, Outcome, PathId, Request, Services, Task, Tasks};
 use tepui_core::rng::Rng;
-use tepui_services::{AppView, Outcome, PathId, Request, Services, Task, Tasks};
 
 #[derive(Debug)]
 pub(super) struct Adaptive {

@@ -6,7 +6,7 @@ use super::super::timeouts::not_late;
 use super::load::{DOWN_AFTER, SLEEP_AFTER};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tepui_services::{AppView, PathId, Version};
+use tepui_apps::{AppView, PathId, Version};
 
 /// If two observed reports are further apart than this, the leader may have received another report
 /// between them, so they do not count as consecutive.

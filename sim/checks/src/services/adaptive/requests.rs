@@ -9,12 +9,12 @@ use super::{Adaptive, secrets};
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::time::Duration;
-use tepui_core::resources::Scalar;
-use tepui_core::rng::Rng;
-use tepui_services::{
+use tepui_apps::{
     App, AppChange, AppView, Autoscale, Change, Command, Control, Mode, PathId, Phase, Ratio,
     Request, Rollout, Services, VolumeState, VolumeView,
 };
+use tepui_core::resources::Scalar;
+use tepui_core::rng::Rng;
 use tepui_workload::VolumeSource;
 
 /// The sets of apps from which a run picks one. With few apps, runs are short and each app is

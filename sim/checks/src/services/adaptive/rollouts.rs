@@ -8,11 +8,11 @@ use crate::plans::{change_of, command_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_core::ids::TaskId;
-use tepui_services::{
+use tepui_apps::{
     ActionKind, AppView, Change, Command, Control, Definition, Deployment, DeploymentId, KillCause,
     Outcome, PathId, Request, Services, Task, Tasks, Version,
 };
+use tepui_core::ids::TaskId;
 
 const CANARIES: &str = "services.canaries-wait";
 const RETURNS: &str = "services.failed-upgrades-return";

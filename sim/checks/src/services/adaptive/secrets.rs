@@ -7,12 +7,12 @@ use super::super::{Context, Verdict};
 use crate::plans::change_of;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use tepui_apps::{
+    App, AppView, Change, Outcome, PathId, Request, SECRET_RESTART_LABEL, Task, Version,
+};
 use tepui_core::access::SECRET_VERSION_LABEL;
 use tepui_core::model::{OfferOperation, TaskInfo};
 use tepui_core::rng::Rng;
-use tepui_services::{
-    App, AppView, Change, Outcome, PathId, Request, SECRET_RESTART_LABEL, Task, Version,
-};
 use tepui_sim::replicated::Process;
 use tepui_workload::SecretVersions;
 

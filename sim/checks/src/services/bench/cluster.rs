@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_apps::{Access, CheckId, ProbeOutcome, Response};
 use tepui_core::ids::{AgentId, FrameworkId, OfferId, TaskId};
 use tepui_core::model::{Offer, TaskInfo, TaskState, Unavailability};
 use tepui_core::resources::{Attributes, Resources, Role};
-use tepui_services::{Access, CheckId, ProbeOutcome, Response};
 
 /// A duration that is longer than any experiment.
 pub const NEVER: Duration = Duration::from_secs(1_000 * 86_400);

@@ -6,8 +6,8 @@ use super::cluster::Process;
 use super::{Bench, Checked, Extremes};
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_apps::{App, AppView, DeletionCause, Event, Outcome, Phase, Task};
 use tepui_core::ids::TaskId;
-use tepui_services::{App, AppView, DeletionCause, Event, Outcome, Phase, Task};
 
 /// The tolerance for the short delays after requests and failovers.
 const SLACK: Duration = Duration::from_millis(120);

@@ -6,6 +6,7 @@ use super::{Bench, Checked, Input, Launch, MOMENT, Program, READY, Signal, requi
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_apps::{CheckId, Probe, ProbeOutcome, ProbeProtocol, ProbeResult, Request, Task};
 use tepui_core::access::SECRET_VERSION_LABEL;
 use tepui_core::ids::{AgentId, OfferId, TaskId, UpdateId};
 use tepui_core::message::scheduler::Call;
@@ -17,7 +18,6 @@ use tepui_core::resources::{Resources, Role};
 use tepui_core::scheduler::Event;
 use tepui_core::scheduler::replicated::{Entries, RESCUED, Replicated, Step};
 use tepui_core::wire;
-use tepui_services::{CheckId, Probe, ProbeOutcome, ProbeProtocol, ProbeResult, Request, Task};
 
 fn parse_offer(id: &OfferId) -> (Role, usize) {
     let (index, role) = id.as_str().split_once('-').expect("the bench made it");

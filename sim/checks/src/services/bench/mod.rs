@@ -22,6 +22,7 @@ use crate::successor;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_apps::{Answer, Config, Event, Output, PathId, Probe, Request, Services, Task};
 use tepui_core::ids::TaskId;
 use tepui_core::invariant::{self, Cost};
 use tepui_core::model::{Capabilities, FrameworkInfo, MountReport, TaskInfo, Wants};
@@ -30,7 +31,6 @@ use tepui_core::rng::Rng;
 use tepui_core::scheduler::Event as MasterEvent;
 use tepui_core::scheduler::replicated::{Entries, Replicated, Step};
 use tepui_core::time::{Now, Time, Wall};
-use tepui_services::{Answer, Config, Event, Output, PathId, Probe, Request, Services, Task};
 use tepui_workload::SecretVersions;
 
 /// The result of a check. The error describes the violated rule.
@@ -137,7 +137,7 @@ impl Bench {
             launch_timeout: seconds(40, 70),
             reservation_timeout: seconds(10, 25),
             keep_volumes: seconds(2 * 3_600, 40 * 3_600),
-            reclaim: tepui_services::Reclaim::Always,
+            reclaim: tepui_apps::Reclaim::Always,
             framework: Some(framework(&role)),
             role,
             ..Config::default()

@@ -2,11 +2,11 @@
 
 use super::{Bench, Checked, Launch, require};
 use std::sync::Arc;
+use tepui_apps::Access;
 use tepui_core::message::directives::Directives;
 use tepui_core::model::{AppMount, MountReport, VolumeDirectory, VolumeUsers};
 use tepui_core::scheduler::replicated::Replicated;
 use tepui_core::wire;
-use tepui_services::Access;
 
 impl Launch {
     /// Whether the task writes to the data with this id, and if so, whether it allows other

@@ -6,11 +6,11 @@ use super::super::words;
 use super::{Bench, Checked, MINUTE, MOMENT, Program, SECOND, require};
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_core::ids::TaskId;
-use tepui_services::{
+use tepui_apps::{
     App, AppChange, Change, Changed, Command, Control, DeploymentId, Error, HealthCheck, Intent,
     KillSelection, Mode, Reply, Request, Selection, UnreachableStrategy, UpgradeStrategy,
 };
+use tepui_core::ids::TaskId;
 use tepui_workload::{Container, ContainerKind, PersistentVolume, Volume, VolumeSource};
 
 pub fn put(apps: &[&App]) -> Change {

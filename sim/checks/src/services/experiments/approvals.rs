@@ -4,7 +4,7 @@ use super::super::bench::{Bench, Checked, MINUTE, Program, SECOND, put, require,
 use super::Experiment;
 use super::rollouts::guarded;
 use super::upgrades::strategy;
-use tepui_services::{App, Change, CheckId, Command, Control, Phase, Request};
+use tepui_apps::{App, Change, CheckId, Command, Control, Phase, Request};
 
 pub(super) const ALL: &[Experiment] = &[
     canaries_wait_for_their_promotion,

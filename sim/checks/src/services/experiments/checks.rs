@@ -2,12 +2,12 @@
 
 use super::super::bench::{Bench, Checked, Program, READY, SECOND, require, response};
 use super::Experiment;
-use tepui_core::ids::TaskId;
-use tepui_core::model::{TaskState, TaskStatus};
-use tepui_services::{
+use tepui_apps::{
     App, Autoscale, CheckId, Event, HealthCheck, HealthProtocol, ProbeOutcome, ProbeProtocol,
     ProbeResult, ReadinessCheck, Request, Task,
 };
+use tepui_core::ids::TaskId;
+use tepui_core::model::{TaskState, TaskStatus};
 
 pub(super) const ALL: &[Experiment] = &[
     probes_follow_the_definition,

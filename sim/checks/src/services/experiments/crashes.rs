@@ -5,9 +5,9 @@ use super::Experiment;
 use super::launches::pod;
 use super::upgrades::strategy;
 use std::time::Duration;
+use tepui_apps::{App, Backoff, KillSelection, Ratio, Request, UnreachableStrategy};
 use tepui_core::model::{Reason, TaskState, TaskStatus};
 use tepui_core::scheduler::Event;
-use tepui_services::{App, Backoff, KillSelection, Ratio, Request, UnreachableStrategy};
 use tepui_workload::Constraint;
 
 pub(super) const ALL: &[Experiment] = &[

@@ -7,11 +7,11 @@ use super::Experiment;
 use super::launches::pod;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tepui_core::resources::{Role, Scalar};
-use tepui_services::{
+use tepui_apps::{
     App, AppChange, Change, GroupUpdate, HealthCheck, HealthProtocol, Mode, PathId, Ratio, Reply,
     Request, UnreachableStrategy, Version,
 };
+use tepui_core::resources::{Role, Scalar};
 use tepui_workload::{Constraint, Container, ContainerKind, Fetch, Limit, Network};
 
 pub(super) const ALL: &[Experiment] = &[

@@ -4,9 +4,9 @@ use super::super::bench::{Bench, Checked, MINUTE, Program, SECOND, require};
 use super::Experiment;
 use super::placement::constraint;
 use super::upgrades::strategy;
+use tepui_apps::{App, Control, UnreachableStrategy};
 use tepui_core::model::TaskState;
 use tepui_core::resources::Scalar;
-use tepui_services::{App, Control, UnreachableStrategy};
 
 pub(super) const ALL: &[Experiment] = &[
     every_agent_gets_one_task,

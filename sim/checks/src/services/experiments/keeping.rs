@@ -5,9 +5,9 @@ use super::Experiment;
 use super::volumes::{Key, attach, listed, make_spare, require_deleted, used};
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_apps::{App, Change, DeletionCause, Intent, Reclaim, Request};
 use tepui_core::access::{Rights, Verb};
 use tepui_core::resources::Scalar;
-use tepui_services::{App, Change, DeletionCause, Intent, Reclaim, Request};
 
 pub(super) const ALL: &[Experiment] = &[
     kept_volumes_expire,

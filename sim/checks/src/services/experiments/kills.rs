@@ -4,9 +4,9 @@ use super::super::bench::{Bench, Checked, NEVER, Program, SECOND, require, respo
 use super::Experiment;
 use std::collections::BTreeSet;
 use std::time::Duration;
+use tepui_apps::{App, Change, CheckId, KillSelection, Request, Selection};
 use tepui_core::ids::TaskId;
 use tepui_core::model::TaskState;
-use tepui_services::{App, Change, CheckId, KillSelection, Request, Selection};
 use tepui_workload::Constraint;
 
 pub(super) const ALL: &[Experiment] = &[

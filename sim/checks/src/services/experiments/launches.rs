@@ -6,11 +6,11 @@ use super::Experiment;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_apps::{Affected, App, HealthCheck, HealthProtocol, Intent, Task};
 use tepui_core::access::SECRET_VERSION_LABEL;
 use tepui_core::ids::TaskId;
 use tepui_core::model::{TaskInfo, TaskState, TaskStatus};
 use tepui_core::resources::{Role, Scalar};
-use tepui_services::{Affected, App, HealthCheck, HealthProtocol, Intent, Task};
 use tepui_workload::{CheckPort, DefaultUser, Fetch, Limit, Probe, TaskSpec};
 
 pub(super) const ALL: &[Experiment] = &[

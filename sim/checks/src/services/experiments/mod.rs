@@ -51,8 +51,8 @@ mod volumes;
 
 use super::Context;
 use super::bench::{Bench, Checked, MINUTE, require};
+use tepui_apps::{Change, PathId};
 use tepui_core::rng::Rng;
-use tepui_services::{Change, PathId};
 
 type Experiment = fn(&mut Bench) -> Checked;
 

@@ -7,9 +7,9 @@ use super::approvals::hold;
 use super::definitions::group;
 use super::upgrades::strategy;
 use std::collections::BTreeSet;
+use tepui_apps::{App, Change, GroupUpdate, Mode, Phase, Request, Task};
 use tepui_core::model::Unavailability;
 use tepui_core::resources::{Role, Scalar};
-use tepui_services::{App, Change, GroupUpdate, Mode, Phase, Request, Task};
 use tepui_workload::Constraint;
 
 pub(super) const ALL: &[Experiment] = &[

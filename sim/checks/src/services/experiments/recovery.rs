@@ -6,9 +6,9 @@ use super::Experiment;
 use super::volumes::{Key, attach, listed, make_spare, require_deleted, used};
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_apps::{App, Change, DeletionCause, Request, Retention};
 use tepui_core::ids::FrameworkId;
 use tepui_core::model::TaskState;
-use tepui_services::{App, Change, DeletionCause, Request, Retention};
 
 pub(super) const ALL: &[Experiment] = &[
     apps_wait_for_their_host,

@@ -9,13 +9,13 @@ use super::launches::pod;
 use super::volumes::{attach, make_spare, used};
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_core::access::{Rights, Verb};
-use tepui_core::resources::{Role, Scalar};
-use tepui_services::{
+use tepui_apps::{
     Affected, App, AppChange, Autoscale, Change, Command, Control, DeploymentId, Error,
     GroupUpdate, HealthProtocol, Intent, Mode, PathId, Ratio, ReadinessCheck, Request,
     SINGLE_INSTANCE_LABEL, Selection, UnreachableStrategy, Version,
 };
+use tepui_core::access::{Rights, Verb};
+use tepui_core::resources::{Role, Scalar};
 use tepui_workload::{Limit, Network};
 
 pub(super) const ALL: &[Experiment] = &[

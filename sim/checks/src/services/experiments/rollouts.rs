@@ -5,7 +5,7 @@ use super::Experiment;
 use super::definitions::group;
 use super::upgrades::strategy;
 use std::time::Duration;
-use tepui_services::{App, Change, CheckId, Control, GroupUpdate, Mode, Outcome, Phase, Rollout};
+use tepui_apps::{App, Change, CheckId, Control, GroupUpdate, Mode, Outcome, Phase, Rollout};
 
 pub(super) const ALL: &[Experiment] = &[
     upgrades_fail_at_their_deadline,

@@ -4,11 +4,11 @@ use super::super::bench::{Bench, Checked, HOUR, MINUTE, Program, SECOND, require
 use super::Experiment;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tepui_core::resources::Scalar;
-use tepui_services::{
+use tepui_apps::{
     App, AppChange, Autoscale, Change, Control, HealthProtocol, Mode, PathId, Ratio, Request,
     Traffic,
 };
+use tepui_core::resources::Scalar;
 
 pub(super) const ALL: &[Experiment] = &[
     instances_follow_the_load,

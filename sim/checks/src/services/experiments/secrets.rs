@@ -6,7 +6,7 @@ use super::approvals::hold;
 use super::launches::pod;
 use super::upgrades::strategy;
 use std::collections::BTreeMap;
-use tepui_services::{App, Change, Outcome, Phase, Request, SECRET_RESTART_LABEL};
+use tepui_apps::{App, Change, Outcome, Phase, Request, SECRET_RESTART_LABEL};
 use tepui_workload::SecretVersions;
 
 pub(super) const ALL: &[Experiment] = &[

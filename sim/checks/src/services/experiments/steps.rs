@@ -3,10 +3,10 @@
 use super::super::bench::{Bench, Checked, MINUTE, Program, SECOND, put, require};
 use super::super::requests::forced;
 use super::Experiment;
-use tepui_core::model::TaskState;
-use tepui_services::{
+use tepui_apps::{
     App, Awaited, Change, Command, Request, Restart, StepOutcome, UnreachableStrategy,
 };
+use tepui_core::model::TaskState;
 
 pub(super) const ALL: &[Experiment] = &[
     apps_follow_their_edges,

@@ -4,7 +4,7 @@
 use super::super::bench::{Bench, Checked, MINUTE, Program, SECOND, require};
 use super::Experiment;
 use super::volumes::{Key, used};
-use tepui_services::{App, Change, Control, KillSelection, Phase, Selection};
+use tepui_apps::{App, Change, Control, KillSelection, Phase, Selection};
 
 pub(super) const ALL: &[Experiment] = &[
     the_removed_instance_was_down,

@@ -7,12 +7,12 @@ use super::super::bench::{
 use super::Experiment;
 use super::definitions::group;
 use std::time::Duration;
-use tepui_core::model::TaskState;
-use tepui_core::resources::Scalar;
-use tepui_services::{
+use tepui_apps::{
     App, Change, CheckId, Error, GroupUpdate, Mode, Outcome, Ratio, SINGLE_INSTANCE_LABEL,
     UpgradeStrategy,
 };
+use tepui_core::model::TaskState;
+use tepui_core::resources::Scalar;
 use tepui_workload::Constraint;
 
 pub(super) const ALL: &[Experiment] = &[

@@ -6,10 +6,8 @@ use super::Experiment;
 use super::upgrades::strategy;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use tepui_apps::{App, Change, DeletionCause, Reply, Request, Selection, VolumeState, VolumeView};
 use tepui_core::resources::Scalar;
-use tepui_services::{
-    App, Change, DeletionCause, Reply, Request, Selection, VolumeState, VolumeView,
-};
 use tepui_workload::{Constraint, VolumeSource};
 
 pub(super) const ALL: &[Experiment] = &[

@@ -6,8 +6,8 @@ use crate::services::requests::forced;
 use crate::services::{Context, goal, volumes};
 use std::ops::ControlFlow;
 use std::time::Duration;
+use tepui_apps::{AppChange, AppView, Change, Mode, PathId, Request, Selection, Services};
 use tepui_core::ids::TaskId;
-use tepui_services::{AppChange, AppView, Change, Mode, PathId, Request, Selection, Services};
 
 /// After all faults are healed, users wait this long for an unreachable task before they kill it.
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(45);

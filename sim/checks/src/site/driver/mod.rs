@@ -20,10 +20,10 @@ use crate::operator::model::Order;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_apps::{Answer, Plan, ProcedureRequest, Reply, Request};
 use tepui_core::procedure::ProcedureId;
 use tepui_core::scheduler::replicated::Entries;
 use tepui_core::wire;
-use tepui_services::{Answer, Plan, ProcedureRequest, Reply, Request};
 use tepui_workload::RequestKey;
 use watched::Call;
 

@@ -13,12 +13,12 @@ use crate::site::{Context, QUIET_FOR, Site, Stage, services};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_core::message::operator::Request as MasterRequest;
-use tepui_core::procedure::Phase;
-use tepui_services::{
+use tepui_apps::{
     AgentReport, Answer, ConvertedVolume, ProcedureOrder, ProcedureRequest, Request, RestoreSource,
     UnusedResources, VolumeWork,
 };
+use tepui_core::message::operator::Request as MasterRequest;
+use tepui_core::procedure::Phase;
 use tepui_sim::replicated::Intervention;
 
 /// Shorter than [`LONG_TIMEOUT`], so that the deadline does not hide a lost limit of a wait.

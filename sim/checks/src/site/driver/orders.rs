@@ -9,10 +9,10 @@ use crate::operator::model::{Order, Work};
 use crate::site::{Context, Site, services};
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_core::procedure::{ProcedureId, Start};
-use tepui_services::{
+use tepui_apps::{
     PathId, Plan, ProcedureOrder, ProcedureRequest, Request, RestoreSource, Services, VolumeWork,
 };
+use tepui_core::procedure::{ProcedureId, Start};
 
 /// The time from the start of a move or a restore of an app's own volume to its deadline.
 const COPY_TIMEOUT: Duration = Duration::from_secs(10);

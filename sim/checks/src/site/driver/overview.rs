@@ -6,11 +6,11 @@ use crate::operator::model::{
 use crate::site::Context;
 use crate::site::generator::apps::build_number;
 use std::sync::Arc;
-use tepui_core::ids::AgentId;
-use tepui_services::{
+use tepui_apps::{
     ActionKind, AgentReport, PathId, Presence, Retention, Services, Task, UnusedResources,
     VolumeState,
 };
+use tepui_core::ids::AgentId;
 use tepui_workload::Agent;
 
 /// With these, an agent never refuses a volume for lack of resources before its offer does.

@@ -7,13 +7,13 @@ use crate::operator::model::{
 use crate::site::generator::apps::{definition, group, path};
 use crate::site::generator::group::group_of;
 use std::sync::Arc;
-use tepui_core::ids::{AgentId, FrameworkId, TaskId};
-use tepui_core::message::operator::Request as MasterRequest;
-use tepui_core::model::DrainConfig;
-use tepui_services::{
+use tepui_apps::{
     App, AppChange, BackupRequest, Change, Command, Control, DeploymentId, Intent, Mode, Ratio,
     Request, Selection, SetupChange,
 };
+use tepui_core::ids::{AgentId, FrameworkId, TaskId};
+use tepui_core::message::operator::Request as MasterRequest;
+use tepui_core::model::DrainConfig;
 use tepui_sim::replicated::Intervention;
 
 pub(crate) fn change(changes: Vec<Change>, force: bool) -> Request {

@@ -3,10 +3,10 @@
 use super::requests::{agent_id, setup};
 use crate::network::draw_acme;
 use crate::operator::model::RoutingOrder;
+use tepui_apps::{NetworkChange, Request, RoutingRequest, Services, SetupChange};
 use tepui_core::model::{BalancerHost, HostRef};
 use tepui_core::rng::Rng;
 use tepui_network::Tunnel;
-use tepui_services::{NetworkChange, Request, RoutingRequest, Services, SetupChange};
 
 /// `None` if the order has nothing to act on.
 pub(crate) fn request(order: &RoutingOrder, leader: &Services, rng: &mut Rng) -> Option<Request> {

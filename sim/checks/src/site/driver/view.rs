@@ -5,11 +5,11 @@ use crate::operator::model::{
     Usage, VolumeSpec,
 };
 use crate::site::generator::apps::CRASHES;
-use tepui_core::time::Now;
-use tepui_services::{
+use tepui_apps::{
     App, GroupVolume, NamedVolumeView, PathId, Retention, Services, VolumeProcedure, VolumeState,
     VolumeView,
 };
+use tepui_core::time::Now;
 use tepui_workload::Mount;
 
 /// The start of the ids of the operations that the driver tracks.

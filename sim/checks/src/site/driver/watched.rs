@@ -13,6 +13,10 @@ use crate::successor;
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use tepui_apps::{
+    Answer, BackupView, Config, Output, ProcedureRequest, Receipt, Reply, Request, Services,
+    VolumeProcedure,
+};
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::invariant::{self, Cost, Invariant};
 use tepui_core::message::directives::{Directives, SchedulerReport};
@@ -22,10 +26,6 @@ use tepui_core::scheduler::Event;
 use tepui_core::scheduler::replicated::{Entries, RESCUED, Replicated, Step};
 use tepui_core::time::{Now, Time};
 use tepui_core::wire::{self, DecodeError};
-use tepui_services::{
-    Answer, BackupView, Config, Output, ProcedureRequest, Receipt, Reply, Request, Services,
-    VolumeProcedure,
-};
 use tepui_sim_workloads::network::AppScheduler;
 use tepui_workload::RequestKey;
 

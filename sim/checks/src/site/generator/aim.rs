@@ -5,8 +5,8 @@ use crate::site::hosts::Trouble;
 use crate::site::invariants::group::tracked::{Harm, Tracked};
 use crate::site::{Context, Site, Stage, Wake};
 use std::time::Duration;
-use tepui_core::master::MasterNode;
 use tepui_core::procedure::Phase;
+use tepui_core_master::MasterNode;
 use tepui_sim::replicated::Intervention;
 use tepui_sim::scenario::{Action, Direction, Partition, Shape, Target};
 

@@ -3,12 +3,12 @@
 use crate::network::draw_routing;
 use crate::operator::model::{BACKUPS_KEPT, Build, Workload};
 use std::time::Duration;
-use tepui_core::resources::Scalar;
-use tepui_core::rng::Rng;
-use tepui_services::{
+use tepui_apps::{
     App, Awaited, BackupPolicy, HealthCheck, PathId, Pod, PodContainer, PodMount, PodVolume,
     PodVolumeSource, Restart, UnreachableStrategy, UpgradeStrategy,
 };
+use tepui_core::resources::Scalar;
+use tepui_core::rng::Rng;
 use tepui_workload::{
     Container, ContainerKind, Conventions, Network, PersistentVolume, Volume, VolumeSource,
 };

@@ -10,7 +10,7 @@ use crate::site::invariants::apps::trouble;
 use crate::site::invariants::group::duties::Duty;
 use crate::site::{Context, QUIET_FOR, Site, Stage};
 use std::time::Duration;
-use tepui_services::Services;
+use tepui_apps::Services;
 
 #[derive(Debug, Default)]
 pub(crate) struct Ending {

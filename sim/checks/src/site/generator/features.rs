@@ -6,9 +6,9 @@ use crate::site::hosts::Faults;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tepui_apps::{Config, Reclaim, VolumeLimits};
 use tepui_core::resources::Role;
 use tepui_core::rng::Rng;
-use tepui_services::{Config, Reclaim, VolumeLimits};
 
 /// A choice of features.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,11 +6,11 @@ use crate::operator::model::{
 };
 use crate::site::driver::view::{id_of, site_id};
 use std::time::Duration;
-use tepui_core::resources::Scalar;
-use tepui_services::{
+use tepui_apps::{
     App, Awaited, BackupPolicy, GroupUpdate, GroupVolume, HealthCheck, Listener, Publication,
     Restart, Site, TargetPort, Tls, UnreachableStrategy, UpgradeStrategy, VolumeBackup,
 };
+use tepui_core::resources::Scalar;
 use tepui_workload::{
     Constraint, Container, ContainerKind, Conventions, Mount, PersistentVolume, Volume,
     VolumeSource,

@@ -11,16 +11,16 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::ids::{AgentId, TaskId};
-use tepui_core::master::MasterNode;
 use tepui_core::message::directives::Directives;
 use tepui_core::model::{ClaimStatus, NamedVolume, VolumeDirectory};
-use tepui_core::registry::Registry;
 use tepui_core::resources::Scalar;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::Event;
 use tepui_core::scheduler::replicated::{Entries, Failure, Replicated, Step};
 use tepui_core::time::{Now, Time};
 use tepui_core::wire::{self, DecodeError};
+use tepui_core_master::MasterNode;
+use tepui_core_master::registry::Registry;
 use tepui_jobs::{
     Answer, Config, Done, Intent as JobIntent, Job, JobName, Jobs, Outcome, Output,
     Request as JobRequest, Trigger,

@@ -28,9 +28,9 @@ use crate::operator::model::{BackupOrder, Operator, Order, Overview, Workload};
 use features::Features;
 use script::{Script, Scripted};
 use std::time::Duration;
+use tepui_apps::Services;
 use tepui_core::access::HostId;
 use tepui_core::rng::Rng;
-use tepui_services::Services;
 use tepui_sim::replicated::Intervention;
 
 /// If no leader has refused a clone's registration within this time, the clone is removed.

@@ -10,8 +10,8 @@ use std::any::Any;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_apps::{PathId, Phase, Request, Services};
 use tepui_core::ids::TaskId;
-use tepui_services::{PathId, Phase, Request, Services};
 use tepui_sim::framework::Schedulers;
 
 /// A script that replaces the operator's usual final phase of repairs and cleanup.

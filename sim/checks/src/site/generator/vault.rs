@@ -12,17 +12,17 @@ use crate::site::hosts::Hosts;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_apps::{
+    AgentReport, Answer, App, BackupPolicy, BackupRequest, Change, PathId, ProcedureOrder,
+    ProcedureRequest, RecoveryRequest, Request, RestoreSource, RestoreTest, Services, SetupChange,
+    VolumeWork,
+};
 use tepui_core::ids::AgentId;
 use tepui_core::message::operator::Request as MasterRequest;
 use tepui_core::procedure::{Kind, ProcedureId, Start};
 use tepui_core::resources::Scalar;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Entries;
-use tepui_services::{
-    AgentReport, Answer, App, BackupPolicy, BackupRequest, Change, PathId, ProcedureOrder,
-    ProcedureRequest, RecoveryRequest, Request, RestoreSource, RestoreTest, Services, SetupChange,
-    VolumeWork,
-};
 use tepui_sim::replicated::Intervention;
 
 const URL: &str = "/mnt/place";

@@ -10,12 +10,12 @@ use crate::site::{Context, services};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_core::agent::backup_space::{Admission, Disk};
-use tepui_core::time::Wall;
-use tepui_services::{
+use tepui_apps::{
     AgentCall, AgentError, AgentRequest, AgentResponse, BackupLabel, DeletionCause, Export,
     Services, StoredBackup,
 };
+use tepui_core::agent::backup_space::{Admission, Disk};
+use tepui_core::time::Wall;
 
 /// The id of a backup that belongs to another scheduler.
 pub(crate) const FOREIGN_BACKUP: &str = "foreign";

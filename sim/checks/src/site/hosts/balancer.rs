@@ -5,8 +5,8 @@ use crate::site::driver::watched::Call;
 use crate::site::{Context, services};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use tepui_apps::{PathId, Request};
 use tepui_core::ids::TaskId;
-use tepui_services::{PathId, Request};
 
 /// A load balancer that needs some time to remove a task.
 #[derive(Debug, Default)]

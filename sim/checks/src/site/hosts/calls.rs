@@ -5,11 +5,11 @@ use crate::site::driver::watched::Call;
 use crate::site::{Context, services};
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_core::time::Time;
-use tepui_services::{
+use tepui_apps::{
     AgentCall, AgentError, AgentJobs, AgentRequest, AgentResponse, BackupCopy, BackupJob,
     BackupRequest, JobEffect, Request, Transfer,
 };
+use tepui_core::time::Time;
 
 /// The token of the wake-ups at which [`Hosts::complete_call`] must be called.
 pub(crate) const CALL_TOKEN: u64 = u64::MAX;

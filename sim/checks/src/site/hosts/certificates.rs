@@ -9,9 +9,9 @@ use std::time::Duration;
 use tepui_acme::{
     AddressProblem, Call, CallId, Client, Enrollment, Error, Input, Job, Output, Reply,
 };
+use tepui_apps::{ACME_SECRET_PREFIX, Answer, Request, Services};
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Failure;
-use tepui_services::{ACME_SECRET_PREFIX, Answer, Request, Services};
 use tepui_workload::SecretVersions;
 
 /// How long a self-check waits for a server.

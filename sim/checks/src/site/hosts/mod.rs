@@ -32,6 +32,9 @@ use crate::operator::model::Order;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_apps::{
+    AgentCall, AgentError, AgentErrorKind, AgentResponse, BackupCommand, Transfer, VolumeSet,
+};
 use tepui_core::access::{self, Bytes, HostId};
 use tepui_core::ids::{MasterId, TaskId};
 use tepui_core::message::operator::Request as MasterRequest;
@@ -39,9 +42,6 @@ use tepui_core::procedure::ProcedureId;
 use tepui_core::resources::{Resource, Resources};
 use tepui_core::rng::Rng;
 use tepui_core::time::Wall;
-use tepui_services::{
-    AgentCall, AgentError, AgentErrorKind, AgentResponse, BackupCommand, Transfer, VolumeSet,
-};
 use tepui_sim::replicated::{Intervention, Process};
 use tepui_sim_workloads::network::NetworkHosts;
 

@@ -6,7 +6,7 @@ use super::{CallResult, Fact, Hosts, failed, failure};
 use crate::site::Context;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tepui_services::{
+use tepui_apps::{
     AgentError, AgentErrorKind, AgentResponse, BackupCopy, PathId, PlaceWork, Repository,
     StoredSnapshot,
 };

@@ -8,9 +8,9 @@ use crate::site::generator::group::has_health_check;
 use crate::site::invariants::group::host_work::is_movable;
 use crate::site::{Context, services};
 use std::time::Duration;
+use tepui_apps::{PathId, Task};
 use tepui_core::executor::Watch;
 use tepui_core::ids::{AgentId, TaskId};
-use tepui_services::{PathId, Task};
 use tepui_sim::replicated::{Process, Program};
 
 /// A running process.

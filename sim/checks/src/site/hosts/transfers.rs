@@ -6,11 +6,11 @@ use crate::site::Context;
 use crate::site::driver::view::{has_group_key, key_of};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tepui_core::procedure::ProcedureId;
-use tepui_services::{
+use tepui_apps::{
     AgentCall, AgentError, AgentErrorKind, AgentRequest, AgentResponse, BackupCommand, Export,
     Transfer, TransferStep, VolumeSet,
 };
+use tepui_core::procedure::ProcedureId;
 
 /// A problem that the simulated hosts have prepared for an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

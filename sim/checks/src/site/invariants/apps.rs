@@ -15,10 +15,10 @@ use crate::site::{Context, Site, Stage, services};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_apps::{Answer, AppView, BackupOrigin, Event, PathId, Services, Task, VolumeSet};
 use tepui_core::ids::TaskId;
 use tepui_core::model::TaskState;
 use tepui_core::procedure::ProcedureId;
-use tepui_services::{Answer, AppView, BackupOrigin, Event, PathId, Services, Task, VolumeSet};
 use tepui_sim::replicated::Process;
 
 /// The time within which a subscribed scheduler must learn that a host is lost. The masters in

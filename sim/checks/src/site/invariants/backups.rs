@@ -4,7 +4,7 @@ use super::Check;
 use crate::operator::model::{BackupOrder, Order, Verdict};
 use crate::site::hosts::{FOREIGN_BACKUP, Fact};
 use crate::site::{Context, Site, services};
-use tepui_services::{BackupOrigin, Event, Services};
+use tepui_apps::{BackupOrigin, Event, Services};
 
 #[derive(Debug)]
 pub(super) struct Listings;

@@ -13,13 +13,13 @@ use crate::site::{Context, LOOK_EVERY, Site, services};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_core::allocator::Options;
-use tepui_core::ids::AgentId;
-use tepui_core::time::{Wall, doubled};
-use tepui_services::{
+use tepui_apps::{
     Availability, BackupOrigin, BackupPolicy, BackupView, PathId, Retention, Services, VolumeState,
     VolumeView,
 };
+use tepui_core::allocator::Options;
+use tepui_core::ids::AgentId;
+use tepui_core::time::{Wall, doubled};
 
 /// The time for the driver's steps, many of which are delayed or lose their result.
 const DRIVER_SLACK: Duration = Duration::from_secs(20);

@@ -7,7 +7,7 @@ use crate::site::{Context, Site, services};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_services::{Availability, BackupView, DeletionCause};
+use tepui_apps::{Availability, BackupView, DeletionCause};
 
 #[derive(Debug, Default)]
 pub(super) struct Expiries {

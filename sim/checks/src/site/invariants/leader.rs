@@ -7,7 +7,7 @@ use crate::site::driver::view::has_group_key;
 use crate::site::driver::watched::Watched;
 use crate::site::hosts::volume_id;
 use crate::site::{Context, Site, Stage};
-use tepui_services::{Answer, Effect, Error, Plan, Receipt, Reply, Services};
+use tepui_apps::{Answer, Effect, Error, Plan, Receipt, Reply, Services};
 use tepui_workload::RequestKey;
 
 const REPEATS: &str = "site.a-repeated-request-has-one-effect";

@@ -17,7 +17,7 @@ use super::hosts::Fact;
 use super::{Context, Site, enforce};
 use crate::operator::model::{Order, Verdict};
 use std::fmt::Debug;
-use tepui_services::{Answer, Event};
+use tepui_apps::{Answer, Event};
 use tepui_sim::replicated::ClusterEvent;
 
 /// Some invariants, with what they must remember.

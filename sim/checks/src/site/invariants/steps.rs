@@ -4,8 +4,8 @@ use crate::operator::model::{Verdict, Workload};
 use crate::site::Context;
 use crate::site::generator::apps::path;
 use std::collections::{BTreeMap, BTreeSet};
+use tepui_apps::{Services, Version};
 use tepui_core::ids::TaskId;
-use tepui_services::{Services, Version};
 use tepui_sim::replicated::Process;
 
 #[derive(Debug, Default)]

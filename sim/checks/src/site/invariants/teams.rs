@@ -13,8 +13,8 @@ use crate::site::{Context, Site, services};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_apps::Services;
 use tepui_core::time::Wall;
-use tepui_services::Services;
 
 const NOTICED_WITHIN: Duration = Duration::from_secs(2);
 const REPLACED_WITHIN: Duration = Duration::from_secs(15);

@@ -8,11 +8,11 @@ use crate::site::generator::vault::{APPS, id_of, runs_all_apps};
 use crate::site::hosts::{Fact, Snapshot, volume_id};
 use crate::site::{Context, Site, services};
 use std::collections::{BTreeMap, BTreeSet};
-use tepui_core::procedure::Kind;
-use tepui_core::time::Wall;
-use tepui_services::{
+use tepui_apps::{
     AgentRequest, Availability, BackupCommand, PathId, PlaceWork, Services, Transfer,
 };
+use tepui_core::procedure::Kind;
+use tepui_core::time::Wall;
 use tepui_sim::replicated::Process;
 
 const CALLS: &str = "place.agents-get-the-right-calls";

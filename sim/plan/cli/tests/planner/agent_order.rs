@@ -1,8 +1,8 @@
 //! Tests the orders in which the master can offer agents, with tasks that start and end.
 
 use std::time::Duration;
-use tepui_core::frameworks::batch::{Batch, Waiting};
 use tepui_core::placement::{Capacity, Shape, WHOLE_GPU_MILLI};
+use tepui_frameworks::batch::{Batch, Waiting};
 use tepui_plan::churn::{Options, Outcome, run_all};
 use tepui_plan::cluster::{Machine, Task, Workload};
 use tepui_plan::{PlanError, budget::Budget};

@@ -456,7 +456,7 @@ fn other_pages_are_refused() {
 
 #[test]
 fn pages_of_a_real_master_are_read() {
-    let Some(golden) = tepui_check::shared("golden") else {
+    let Some(golden) = tepui_needs::shared("golden") else {
         return;
     };
     let read = |names: &[&str]| {

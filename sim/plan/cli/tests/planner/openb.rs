@@ -19,7 +19,7 @@ use tepui_plan::input::{Mapping, read, read_order};
 use tepui_plan::replay::replay;
 
 fn openb() -> Option<PathBuf> {
-    tepui_check::shared("traces/openb")
+    tepui_needs::shared("traces/openb")
 }
 
 fn rows(path: &Path) -> Vec<BTreeMap<String, String>> {

@@ -8,9 +8,9 @@ use tepui_acme::{
     AddressProblem, Authorization, CaCall, Call, CallId, Certificate, Client, Directory, Error,
     Input, Job, Level, OrderState, OrderStatus, Output, Reply,
 };
+use tepui_apps::{ACME_SECRET_PREFIX, Acme, Answer, Request, Route, RoutingRequest, Validity};
 use tepui_core::scheduler::replicated::Failure;
 use tepui_core::time::Wall;
-use tepui_services::{ACME_SECRET_PREFIX, Acme, Answer, Request, Route, RoutingRequest, Validity};
 use tepui_sim::replicated::Finding;
 use tepui_sim::units::show_duration;
 use tepui_workload::SecretVersions;

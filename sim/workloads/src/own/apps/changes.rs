@@ -5,11 +5,11 @@ use crate::own::requests::Answered;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_core::procedure::ProcedureId;
-use tepui_services::{
+use tepui_apps::{
     AppChange, Change, Command, Control, Error, Mode, Outcome, PathId, Phase, Request, Services,
     Version,
 };
+use tepui_core::procedure::ProcedureId;
 use tepui_sim::replicated::Finding;
 use tepui_sim::scenario::Behaviour;
 use tepui_sim::units::show_duration;

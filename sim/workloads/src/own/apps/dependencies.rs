@@ -3,8 +3,8 @@
 use super::Context;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use tepui_apps::{PathId, Task};
 use tepui_core::ids::TaskId;
-use tepui_services::{PathId, Task};
 use tepui_sim::node::NodeIndex;
 use tepui_sim::scenario::Behaviour;
 

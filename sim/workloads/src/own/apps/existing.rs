@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tepui_apps::{App, PathId, Services, Task};
 use tepui_core::ids::TaskId;
 use tepui_core::model::TaskState;
-use tepui_services::{App, PathId, Services, Task};
 
 /// The state of an instance's program at the start of the run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

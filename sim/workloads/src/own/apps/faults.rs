@@ -4,7 +4,7 @@ use super::{AppUsers, Context, Due};
 use crate::own::bad_hosts::BadHosts;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tepui_services::{PathId, Task};
+use tepui_apps::{PathId, Task};
 use tepui_sim::replicated::{Process, Program};
 
 #[derive(Debug, Default)]

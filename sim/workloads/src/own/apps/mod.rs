@@ -31,14 +31,14 @@ use start::Start;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_apps::{
+    Answer, Change, Config, Event, Intent, Output, PathId, ProbeResult, Request, Services, Task,
+};
 use tepui_core::ids::TaskId;
 use tepui_core::message::scheduler::Call;
 use tepui_core::model::{FrameworkInfo, TaskState};
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Failure;
-use tepui_services::{
-    Answer, Change, Config, Event, Intent, Output, PathId, ProbeResult, Request, Services, Task,
-};
 use tepui_sim::replicated::{Cue, Finding, Process, ReplicatedLogic, Users};
 use tepui_sim::scenario::Behaviour;
 use tepui_workload::{Agent, SecretVersions};

@@ -5,13 +5,13 @@ use crate::own::bad_hosts::fail_at_once;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_core::executor::HealthPolicy;
-use tepui_core::frameworks::Script;
-use tepui_core::ids::TaskId;
-use tepui_services::{
+use tepui_apps::{
     App, CheckId, PathId, Probe, ProbeOutcome, ProbeProtocol, ProbeResult, Request, Response,
     Services, Task,
 };
+use tepui_core::executor::HealthPolicy;
+use tepui_core::frameworks::Script;
+use tepui_core::ids::TaskId;
 use tepui_sim::replicated::Process;
 use tepui_sim::scenario::Behaviour;
 

@@ -8,8 +8,8 @@ use super::{AppUsers, Context, Due, Label, NetworkHosts};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_apps::{PathId, Request, Services};
 use tepui_core::words::counted;
-use tepui_services::{PathId, Request, Services};
 use tepui_sim::node::NodeIndex;
 use tepui_sim::replicated::{Finding, Process};
 

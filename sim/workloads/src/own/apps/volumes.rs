@@ -6,14 +6,14 @@ use crate::agent_calls::{AgentCalls, AgentIo, agent_reports};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_core::ids::AgentId;
-use tepui_core::procedure::{Outcome, Phase, ProcedureId, Start, TIMEOUT_MAX};
-use tepui_core::resources::{Resource, Scalar};
-use tepui_services::{
+use tepui_apps::{
     AgentCall, AgentError, AgentErrorKind, AgentRequest, AgentResponse, Answer, GroupVolume,
     PathId, ProcedureOrder, ProcedureRequest, Request, RestoreSource, Services, Version,
     VolumeProcedure, VolumeSet, VolumeState, VolumeWork,
 };
+use tepui_core::ids::AgentId;
+use tepui_core::procedure::{Outcome, Phase, ProcedureId, Start, TIMEOUT_MAX};
+use tepui_core::resources::{Resource, Scalar};
 use tepui_sim::units::show_duration;
 use tepui_workload::reservation_key;
 

@@ -3,8 +3,8 @@
 //! Wherever the leader has a choice, the answer is no, so each yes obliges the cluster to start an
 //! instance.
 
-use tepui_core::master::leading::{ClaimView, Leading};
 use tepui_core::resources::{Quantities, Role};
+use tepui_core_master::leading::{ClaimView, Leading};
 use tepui_sim::checker::{Occupancy, Occupant, Occupied, is_marked, times};
 
 pub(super) struct Cluster<'a> {

@@ -16,15 +16,15 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_core::master::leading::Leading;
+use tepui_apps::{
+    Answer, App, AppChange, Change, Config, Intent, Mode, PathId, Request, Services,
+    UnreachableStrategy, UpgradeStrategy,
+};
 use tepui_core::model::FrameworkInfo;
 use tepui_core::resources::{Role, Scalar};
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Failure;
-use tepui_services::{
-    Answer, App, AppChange, Change, Config, Intent, Mode, PathId, Request, Services,
-    UnreachableStrategy, UpgradeStrategy,
-};
+use tepui_core_master::leading::Leading;
 use tepui_sim::checker::{Occupancy, is_marked};
 use tepui_sim::replicated::{Process, Users};
 use tepui_workload::{

@@ -7,9 +7,9 @@ use super::order::Launch;
 use super::{Context, Submitters};
 use crate::sharing::{Verdict, require};
 use std::time::Duration;
-use tepui_core::master::leading::Leading;
 use tepui_core::resources::Quantities;
 use tepui_core::time::Wall;
+use tepui_core_master::leading::Leading;
 use tepui_queue::{Queue, SubmissionId};
 use tepui_sim::checker::Amounts;
 

@@ -65,7 +65,7 @@ fn the_output_of_zstd_is_unpacked() {
             .arg(input.path())
             .output();
         let Ok(output) = output else {
-            tepui_check::skip("zstd is not installed");
+            tepui_needs::skip("zstd is not installed");
             return;
         };
         if !is_root() {

@@ -237,7 +237,7 @@ fn a_full_disk_and_a_cancelled_pull_end_the_work() {
 #[test]
 fn the_fence_refuses_writes_outside_the_layer_but_room_is_made_there() {
     if !tepui_isolation::fence::is_available() {
-        return tepui_check::skip("the kernel has no Landlock");
+        return tepui_needs::skip("the kernel has no Landlock");
     }
     let directory = tempfile::tempdir().unwrap();
     let path = |name: &str| directory.path().join(name);

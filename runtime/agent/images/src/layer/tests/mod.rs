@@ -20,7 +20,7 @@ use tempfile::TempDir;
 fn is_root() -> bool {
     let root = rustix::process::geteuid().is_root();
     if !root {
-        tepui_check::skip("unpacking needs root");
+        tepui_needs::skip("unpacking needs root");
     }
     root
 }

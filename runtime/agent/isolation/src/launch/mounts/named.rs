@@ -193,7 +193,7 @@ mod tests {
     #[test]
     fn a_conversion_keeps_the_numbers_and_spares_files_of_the_host() {
         if !geteuid().is_root() {
-            return tepui_check::skip("needs root");
+            return tepui_needs::skip("needs root");
         }
         let host = tempfile::tempdir().unwrap();
         let at = |name: &str| host.path().join(name);
@@ -214,7 +214,7 @@ mod tests {
     #[test]
     fn the_owner_of_the_directory_does_not_stand_for_its_files() {
         if !geteuid().is_root() {
-            return tepui_check::skip("needs root");
+            return tepui_needs::skip("needs root");
         }
         let volume = tempfile::tempdir().unwrap();
         let paths = [volume.path(), &volume.path().join("rows")];
@@ -235,7 +235,7 @@ mod tests {
     #[test]
     fn only_the_first_writer_gets_an_empty_volume() {
         if !geteuid().is_root() {
-            return tepui_check::skip("needs root");
+            return tepui_needs::skip("needs root");
         }
         let volume = tempfile::tempdir().unwrap();
         let owner_after = |writer| {

@@ -249,7 +249,7 @@ mod tests {
     /// Runs `test` in its own mount namespace. Skips it unless this process runs as root.
     fn apart(test: impl FnOnce() + Send + 'static) {
         if !rustix::process::geteuid().is_root() {
-            tepui_check::skip("needs root");
+            tepui_needs::skip("needs root");
             return;
         }
         let thread = std::thread::spawn(|| {

@@ -27,14 +27,14 @@ impl Bed {
         let groups = Groups::find(&name);
         let bed = Bed { name, groups };
         if !bed.groups.is_usable() {
-            tepui_check::skip("this process may not create cgroups");
+            tepui_needs::skip("this process may not create cgroups");
             return None;
         }
         let missing = needed.iter().find_map(|needed| bed.groups.missing(*needed));
         if let Some(reason) = missing {
             match std::env::var_os(super::hosts::REDUCED) {
                 Some(_) => println!("{case} does not apply to this host: {reason}"),
-                None => tepui_check::skip(reason),
+                None => tepui_needs::skip(reason),
             }
             return None;
         }
@@ -469,7 +469,7 @@ fn entering_can_be_sped_up() {
     // The option affects the whole host, so change it only on a kernel that was booted for the
     // test.
     if std::env::var_os("OWN_KERNEL").is_none() {
-        return tepui_check::skip("needs a kernel of its own");
+        return tepui_needs::skip("needs a kernel of its own");
     }
     let Some(bed) = Bed::new("option", &[]) else {
         return;

@@ -16,7 +16,7 @@ const CONTAINER: &str = "unshare --cgroup --mount sh -ec \
 
 fn memory_is_limited(prepare: &str, start: &str) {
     if std::env::var_os("OWN_KERNEL").is_none() {
-        return tepui_check::skip("needs a kernel of its own");
+        return tepui_needs::skip("needs a kernel of its own");
     }
     let case = "--exact cgroup::cases::a_container_cannot_exceed_its_memory";
     // The shell stays in the cgroup too, so the agent is not the only process there.
@@ -28,7 +28,7 @@ fn memory_is_limited(prepare: &str, start: &str) {
         .output()
         .unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
-    let has_run = text.contains(" 1 passed") && !text.contains(tepui_check::SKIPPED);
+    let has_run = text.contains(" 1 passed") && !text.contains(tepui_needs::SKIPPED);
     assert!(output.status.success() && has_run, "{output:?}");
 }
 

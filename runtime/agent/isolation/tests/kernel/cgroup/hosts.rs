@@ -17,7 +17,7 @@ pub const REDUCED: &str = "TEPUI_TEST_REDUCED_HOST";
 fn without(hierarchy: &str) {
     let path = Path::new("/sys/fs/cgroup").join(hierarchy);
     if !rustix::process::geteuid().is_root() || !path.exists() {
-        tepui_check::skip(format!("needs root and {}", path.display()));
+        tepui_needs::skip(format!("needs root and {}", path.display()));
         return;
     }
     let script = format!("umount {} && exec \"$0\" \"$@\"", path.display());
@@ -68,7 +68,7 @@ fn an_ordinary_user_can_track_processes() {
     let mounts = fs::read_to_string("/proc/self/mounts").unwrap();
     let unified = mounts.lines().find(|line| line.starts_with("cgroup2 "));
     let (true, Some(unified)) = (rustix::process::geteuid().is_root(), unified) else {
-        tepui_check::skip("needs root and cgroups of version 2");
+        tepui_needs::skip("needs root and cgroups of version 2");
         return;
     };
     let unified = Path::new(unified.split(' ').nth(1).unwrap());
@@ -87,7 +87,7 @@ fn an_ordinary_user_can_track_processes() {
         .arg(&binary)
         .status();
     if !readable.is_ok_and(|status| status.success()) {
-        tepui_check::skip(format!("an ordinary user cannot run {}", binary.display()));
+        tepui_needs::skip(format!("an ordinary user cannot run {}", binary.display()));
         return;
     }
     let group = Delegated(unified.join(format!("tepui-test-{}-user", std::process::id())));

@@ -45,7 +45,7 @@ fn shim(directory: &Path) -> Option<String> {
 fn all_cases_hold_with_only_version_2() {
     let is_there = Command::new("linux.uml").arg("--version").output();
     if is_there.is_err() {
-        tepui_check::skip("needs user-mode Linux (Debian's package 'user-mode-linux')");
+        tepui_needs::skip("needs user-mode Linux (Debian's package 'user-mode-linux')");
         return;
     }
     let directory = tempfile::tempdir().unwrap();
@@ -72,7 +72,7 @@ fn all_cases_hold_with_only_version_2() {
     assert!(stdout.contains("all cases ended with status 0"));
     assert!(!stdout.contains(" 0 passed"), "the filter matches no case");
     assert!(
-        !stdout.contains(tepui_check::SKIPPED),
+        !stdout.contains(tepui_needs::SKIPPED),
         "version 2 lacks a controller"
     );
 }

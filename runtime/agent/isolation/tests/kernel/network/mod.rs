@@ -29,11 +29,11 @@ fn all_cases_hold_in_namespaces_of_their_own() {
         .iter()
         .find(|path| !std::path::Path::new(path).exists());
     if let Some(path) = missing {
-        tepui_check::skip(format!("needs {path}"));
+        tepui_needs::skip(format!("needs {path}"));
         return;
     }
     if !rustix::process::geteuid().is_root() {
-        tepui_check::skip("needs root");
+        tepui_needs::skip("needs root");
         return;
     }
     let output = Command::new("unshare")

@@ -9,7 +9,7 @@ use crate::schedulers::rollout::seconds;
 use crate::text::command;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use tepui_services::DataFate;
+use tepui_apps::DataFate;
 
 /// The maximum number of volumes that a preview names in each of its lists.
 const VOLUMES_MAX: usize = 100;

@@ -185,7 +185,7 @@ pub struct LeftData {
     pub owner: Owner,
     pub paths: Vec<String>,
     pub hosts: Vec<String>,
-    pub fate: tepui_services::DataFate,
+    pub fate: tepui_apps::DataFate,
 }
 
 /// A volume without data that a change defines or mounts.

@@ -7,10 +7,10 @@ use crate::schedulers::storage::{Backup, place};
 use crate::text::{command, counted};
 use crate::time::Moment;
 use crate::view::OperationRow;
-use tepui_core::procedure::Kind;
-use tepui_services::{
+use tepui_apps::{
     BackupOrigin, PathId, PlanWarning, PlannedCopy, ReplacedVolume, VolumeEffect, VolumePlan,
 };
+use tepui_core::procedure::Kind;
 
 const DAY_SECONDS: u64 = 24 * 3600;
 

@@ -3,13 +3,13 @@
 use super::CommandFlags;
 use crate::failure::{Failure, code};
 use crate::session::Session;
-use crate::things::schedulers::find_app;
+use crate::show::schedulers::find_app;
 use serde_json::{Value, json};
+use tepui_apps::App;
 use tepui_core::access::{covers, one_off};
 use tepui_core::time::Wall;
 use tepui_http::secure;
 use tepui_security::api::{self, Whoami};
-use tepui_services::App;
 use tepui_workload::Conventions;
 
 const DEFAULT_CPUS: f64 = 0.1;

@@ -14,10 +14,10 @@ mod session;
 pub use refusals::Refusals;
 
 use super::SchedulerHttp;
+use crate::http::api::Mirror;
 use crate::http::leader::LeaderView;
 use crate::http::master::MasterHttp;
 use crate::http::operator::Requests;
-use crate::http::ui::Mirror;
 use crate::security::{AccessManager, networks};
 use axum::body::Body;
 use axum::http::request::Parts;

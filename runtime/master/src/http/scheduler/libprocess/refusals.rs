@@ -1,7 +1,7 @@
 //! Tells operators about drivers that cannot register. A driver retries forever, and reports
 //! nothing to its user.
 
-use crate::http::ui::Mirror;
+use crate::http::api::Mirror;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -19,7 +19,7 @@ fn subscribed(id: &str) -> ToScheduler {
             id: MasterId(1),
             address: String::from("127.0.0.1:5050"),
         },
-        ballot: tepui_core::log::Ballot::NONE,
+        ballot: tepui_core::ballot::Ballot::NONE,
     })
 }
 

@@ -14,11 +14,11 @@ use std::collections::BTreeSet;
 use tepui_api::change::words::apps::{self as words, Started};
 use tepui_api::change::{Change, Done};
 use tepui_api::schedulers::protocol::{Order, Outcome, Plan};
-use tepui_core::access::Action;
-use tepui_core::time::Now;
-use tepui_services::{
+use tepui_apps::{
     Effect, Error as Rejected, PathId, Plan as CorePlan, Receipt, Reply, Request, Services,
 };
+use tepui_core::access::Action;
+use tepui_core::time::Now;
 use tepui_workload::{Basis, RequestKey};
 
 /// How many changed objects get an audit line of their own. A request has at most 16 lines.
@@ -153,7 +153,7 @@ fn repeated(order: &Order, receipt: &Receipt) -> Done {
 /// Compares the definitions outside the scheduler's loop. Also returns the order.
 async fn report(call: &Call, order: Order, facts: Facts) -> Result<(Order, words::Plan), Error> {
     let caller = call.caller.clone();
-    let reclaims_early = call.api.settings.config.reclaim != tepui_services::Reclaim::Never;
+    let reclaims_early = call.api.settings.config.reclaim != tepui_apps::Reclaim::Never;
     aside(call.raw_body().len(), move || {
         let plan = facts.report(&order, &caller, reclaims_early);
         (order, plan)
@@ -210,7 +210,7 @@ fn in_words(mut error: Error, order: &Order) -> Error {
     let path = error.body["details"][0]["path"]
         .as_str()
         .unwrap_or_default();
-    let problem = tepui_services::Problem::new(path, "");
+    let problem = tepui_apps::Problem::new(path, "");
     if order.changes.len() > 1
         && let Some((index, _)) = problem.in_list()
         && let Some(change) = order.changes.get(index)

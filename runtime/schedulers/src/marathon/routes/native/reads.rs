@@ -25,8 +25,8 @@ use tepui_api::schedulers::{
     ListDeployments, ListedApps, ListedDefinition, ListedDeployments, Member, Notices, Published,
     ShowApp, ShowAppPage, ShowGroup, ShowNotices, versions,
 };
+use tepui_apps::{AppView, Definition, DeploymentId, PathId, Services, Task, Version};
 use tepui_core::access::{Action, Object};
-use tepui_services::{AppView, Definition, DeploymentId, PathId, Services, Task, Version};
 use tepui_usage_history::AppUsage;
 
 /// The number of an app's newest versions that are compared.
@@ -110,7 +110,7 @@ fn instance(one: &Task) -> Instance {
     }
 }
 
-fn failure(last: &tepui_services::Failure) -> Failure {
+fn failure(last: &tepui_apps::Failure) -> Failure {
     Failure {
         task_id: last.task_id.to_string(),
         host: last.host.clone(),
@@ -161,7 +161,7 @@ struct Facts {
     app: OneApp,
     deployments: Option<Deployments>,
     versions: Vec<Version>,
-    history: tepui_services::AppHistory,
+    history: tepui_apps::AppHistory,
     /// The newest definitions, newest first. Empty unless the question asks for their changes.
     compared: Vec<Arc<Definition>>,
 }

@@ -16,9 +16,9 @@ use tepui_api::schedulers::network::{
     ListBalancers, ListDomains, ShowAcme, ShowBackupPlace, ShowNetwork,
 };
 use tepui_api::schedulers::protocol::{Order, Outcome, Plan, Question};
+use tepui_apps::{Effect, SetupChange};
 use tepui_core::access::{Action, Object};
 use tepui_restic::api::Open;
-use tepui_services::{Effect, SetupChange};
 use tepui_workload::{Basis, RequestKey};
 
 /// Answers the question with this name, if it belongs here.
@@ -130,7 +130,7 @@ fn in_one_message(error: Error) -> Error {
     }
 }
 
-fn for_master(plan: tepui_services::Plan) -> Plan {
+fn for_master(plan: tepui_apps::Plan) -> Plan {
     let Some(Effect::Setup(effect)) = plan.effects.into_iter().next() else {
         unreachable!("the plan of a setup change has its effect");
     };

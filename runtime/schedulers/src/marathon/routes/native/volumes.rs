@@ -18,13 +18,13 @@ use tepui_api::schedulers::protocol::{Order, Outcome, Plan, Question};
 use tepui_api::schedulers::storage::{ListBackups, ListVolumes, Listed};
 use tepui_api::time::Moment;
 use tepui_api::view::OperationRow;
-use tepui_core::access::Action;
-use tepui_core::ids::AgentId;
-use tepui_http::excerpt;
-use tepui_services::{
+use tepui_apps::{
     Error as Rejected, PathId, ProcedureControl, Reply, RestoreSource, VolumeChange, VolumeEffect,
     VolumeWork,
 };
+use tepui_core::access::Action;
+use tepui_core::ids::AgentId;
+use tepui_http::excerpt;
 use tepui_workload::{InvalidBasis, RequestKey};
 
 /// Answers the question with this name, if it belongs here.
@@ -137,7 +137,7 @@ fn only_change(order: &Order) -> Result<Change, Error> {
     Ok(change)
 }
 
-async fn preview(call: &Call, plan: &tepui_services::Plan) -> Result<Plan, Error> {
+async fn preview(call: &Call, plan: &tepui_apps::Plan) -> Result<Plan, Error> {
     Ok(Plan::Volumes(Box::new(words::volumes::Plan {
         basis: plan.basis.to_string(),
         effects: call.previewed_effects(plan).await?,

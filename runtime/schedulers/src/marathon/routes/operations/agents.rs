@@ -9,10 +9,10 @@ use std::sync::Arc;
 use tepui_api::model::{AgentState, host_alone};
 use tepui_api::routes::PREFIX;
 use tepui_api::view::AgentRow;
+use tepui_apps::{AgentReport, Presence, UnusedResources};
 use tepui_core::ids::AgentId;
 use tepui_core::model::Domain;
 use tepui_http::{cluster, encoded};
-use tepui_services::{AgentReport, Presence, UnusedResources};
 use tepui_workload::Agent;
 
 /// How many further agents a restore considers if the user names none.

@@ -8,7 +8,7 @@ use super::{deploy, group, is_defined, key_of, mounting, refuse, runs_on, shop, 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_services::{
+use tepui_apps::{
     Access, App, BackupPolicy, Change, DataFate, DeletionCause, GroupVolume, Intent, PathId,
     Request, VolumeBackup, VolumeLimits,
 };

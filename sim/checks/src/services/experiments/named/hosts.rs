@@ -7,9 +7,9 @@ use super::{
     deploy, group, host_of, key_of, mounting, named, refuse, runs_on, shop, sized, writer,
 };
 use std::sync::Arc;
+use tepui_apps::{Access, App, Change, Request};
 use tepui_core::model::TaskState;
 use tepui_core::resources::{Resources, Scalar};
-use tepui_services::{Access, App, Change, Request};
 use tepui_workload::{Constraint, Network};
 
 pub(in super::super) const ALL: &[Experiment] = &[

@@ -8,7 +8,7 @@ use super::super::apps::path;
 use super::super::bench::{Bench, Checked, MINUTE, require};
 use super::super::requests::forced;
 use super::volumes::Key;
-use tepui_services::{
+use tepui_apps::{
     Access, App, Change, Changed, Error, GroupUpdate, GroupVolume, Mode, NamedVolumeView,
     UnreachableStrategy,
 };

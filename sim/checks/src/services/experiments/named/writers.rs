@@ -4,8 +4,8 @@
 use super::super::super::bench::{Bench, Checked, DAY, MINUTE, Program, SECOND, put, require};
 use super::super::Experiment;
 use super::{deploy, host_of, key_of, mounting, refuse, runs_on, shop, writer};
+use tepui_apps::{Access, AppChange, Change, Control, Mode, UpgradeStrategy};
 use tepui_core::model::TaskState;
-use tepui_services::{Access, AppChange, Change, Control, Mode, UpgradeStrategy};
 
 pub(in super::super) const ALL: &[Experiment] = &[
     writers_overlap_only_by_consent,

@@ -4,11 +4,11 @@ use crate::network::pick;
 use crate::site::generator::apps::give_volume;
 use crate::site::hosts::HANGS;
 use std::time::Duration;
-use tepui_core::resources::Scalar;
-use tepui_core::rng::Rng;
-use tepui_services::{
+use tepui_apps::{
     App, BackupPolicy, Listener, PathId, Publication, Site, TargetPort, Tls, UpgradeStrategy,
 };
+use tepui_core::resources::Scalar;
+use tepui_core::rng::Rng;
 
 pub const WEB: &str = "/bank/web";
 pub const DATABASE: &str = "/bank/db";

@@ -11,9 +11,9 @@ use crate::site::driver::requests::{forced, put};
 use definitions::{WEB, path};
 use std::collections::VecDeque;
 use std::time::Duration;
+use tepui_apps::{App, Change, Intent, Request, Selection, Services};
 use tepui_core::access::{Rights, Verb};
 use tepui_core::rng::Rng;
-use tepui_services::{App, Change, Intent, Request, Selection, Services};
 
 /// The app with which the greedy team tries to take a domain that the bank has stopped publishing.
 pub(crate) const THIEF: &str = "/greedy/thief";

@@ -8,13 +8,13 @@ use crate::operator::model::Verdict;
 use polls::Volume;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tepui_core::ids::AgentId;
-use tepui_core::scheduler::Event;
-use tepui_core::time::{Now, Time, Wall};
-use tepui_services::{
+use tepui_apps::{
     Availability, BackupCopy, BackupOrigin, BackupRequest, BackupStatus, BackupView, CopyFailure,
     DeletionCause, Reply, Services,
 };
+use tepui_core::ids::AgentId;
+use tepui_core::scheduler::Event;
+use tepui_core::time::{Now, Time, Wall};
 use tepui_workload::Agent;
 
 const LISTED: &str = "operator.backups-are-listed-truly";

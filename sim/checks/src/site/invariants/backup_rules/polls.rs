@@ -6,11 +6,11 @@ use crate::operator::model::Verdict;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_core::time::{Now, Wall, doubled};
-use tepui_services::{
+use tepui_apps::{
     Availability, BackupCopy, BackupJob, BackupOrigin, BackupPolicy, BackupView, DeletionCause,
     Services, Task, VolumeState, VolumeView,
 };
+use tepui_core::time::{Now, Wall, doubled};
 use tepui_workload::Agent;
 
 const RETRY_FIRST: Duration = Duration::from_secs(5);

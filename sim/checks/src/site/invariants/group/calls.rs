@@ -7,7 +7,7 @@ use crate::site::driver::view::{owner_of, owner_of_key};
 use crate::site::hosts::CALLS;
 use crate::site::{Context, Site, services};
 use std::time::Duration;
-use tepui_services::{BackupCommand, GroupVolume, Services, Transfer, TransferStep};
+use tepui_apps::{BackupCommand, GroupVolume, Services, Transfer, TransferStep};
 
 impl Site {
     /// Checks a transfer that finds its volume in use. The scheduler must have waited for that

@@ -10,8 +10,8 @@ use crate::site::driver::watched::Decision;
 use crate::site::{Context, Site};
 use std::collections::BTreeSet;
 use std::time::Duration;
+use tepui_apps::{Answer, Changed, DataChanges, DataFate, Error, Request};
 use tepui_core::procedure::Phase;
-use tepui_services::{Answer, Changed, DataChanges, DataFate, Error, Request};
 
 const REFUSALS: &str = "site.refusals-have-a-reason";
 const RULES: &str = "site.invalid-orders-are-refused";

@@ -14,11 +14,11 @@ use crate::site::{Context, LOOK_EVERY, QUIET_FOR, Site};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_apps::{AgentRequest, Retention, Services, Task, VolumeState};
 use tepui_core::ids::AgentId;
 use tepui_core::procedure::Phase;
 use tepui_core::resources::Scalar;
 use tepui_core::time::Wall;
-use tepui_services::{AgentRequest, Retention, Services, Task, VolumeState};
 
 /// The scheduler finds a host for backups within this time after its return.
 const FOUND_WITHIN: Duration = Duration::from_secs(35);

@@ -7,11 +7,11 @@ use crate::operator::model::{Verdict, Work};
 use crate::site::{Context, Site};
 use std::time::Duration;
 use tepui_core::ids::AgentId;
-use tepui_core::master::MasterNode;
 use tepui_core::message::hosts::{HostOrder, RemovalOrder, RemovedHost};
 use tepui_core::model::DrainState;
 use tepui_core::procedure::{End, Kind, Outcome, Phase, Procedure};
-use tepui_core::registry::SchedulerRecord;
+use tepui_core_master::MasterNode;
+use tepui_core_master::registry::SchedulerRecord;
 
 const RESULTS: &str = "operations.results-are-true";
 /// How long a drain waits for a scheduler's first answer.

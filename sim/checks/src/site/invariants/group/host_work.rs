@@ -9,13 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tepui_core::access::HostId;
 use tepui_core::ids::{AgentId, MasterId};
-use tepui_core::master::MasterNode;
 use tepui_core::message::hosts::{
     DrainMethod, DrainOrder, HostOrder, PlannedMove, RebalanceOrder, RemovalOrder, RemovedHost,
 };
 use tepui_core::message::operator::{Answer, Refusal, Request as MasterRequest};
 use tepui_core::model::DrainConfig;
 use tepui_core::procedure::{Kind, Phase};
+use tepui_core_master::MasterNode;
 use tepui_sim::replicated::Intervention;
 
 const REASONS: &str = "operations.refusals-have-a-reason";

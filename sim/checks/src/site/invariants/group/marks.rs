@@ -7,9 +7,9 @@ use crate::operator::model::Verdict;
 use crate::site::Site;
 use std::time::Duration;
 use tepui_core::ids::AgentId;
-use tepui_core::master::MasterNode;
 use tepui_core::model::AgentMark;
 use tepui_core::procedure::ProcedureId;
+use tepui_core_master::MasterNode;
 
 /// What has happened to one agent.
 #[derive(Debug, Default)]

@@ -9,11 +9,11 @@ use crate::site::hosts::Trouble;
 use crate::site::{Context, Site};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tepui_core::procedure::Phase;
-use tepui_services::{
+use tepui_apps::{
     Availability, BackupOrigin, BackupView, Error, Presence, ProcedureOrder, ProcedureRequest,
     RefusalReason, Reply, Request, VolumePlan, VolumeWork,
 };
+use tepui_core::procedure::Phase;
 
 const REASONS: &str = "operations.refusals-have-a-reason";
 const OVERLAP: &str = "operations.never-overlap";

@@ -4,8 +4,8 @@ use crate::operator::model::{Owner, Verdict, Work};
 use crate::site::driver::view::owner_of_key;
 use crate::site::{Context, Site, services};
 use std::collections::BTreeSet;
+use tepui_apps::{Retention, Services, VolumeProcedure, VolumeState};
 use tepui_core::procedure::Phase;
-use tepui_services::{Retention, Services, VolumeProcedure, VolumeState};
 
 /// A moved volume is kept for at least a day.
 const KEPT_MILLIS_MIN: i64 = 24 * 3600 * 1000;

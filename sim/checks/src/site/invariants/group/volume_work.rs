@@ -13,8 +13,8 @@ use crate::site::{Context, Site, services};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_apps::{Request, UPLOAD_LEASE, VolumePlan, VolumeProcedure};
 use tepui_core::procedure::{End, Outcome, Phase, ProcedureId};
-use tepui_services::{Request, UPLOAD_LEASE, VolumePlan, VolumeProcedure};
 
 const RESULTS: &str = "operations.results-are-true";
 /// The time for all phases without an upload: jobs end, tasks stop, data is copied, tasks start.

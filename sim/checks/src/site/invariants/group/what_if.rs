@@ -5,12 +5,12 @@ use super::tracked::Tracked;
 use crate::operator::model::Verdict;
 use crate::site::{Context, Site};
 use std::time::Duration;
+use tepui_apps::{
+    ProcedureRequest, Request, Retention, Services, UPLOAD_LEASE, VolumeProcedure, VolumeState,
+};
 use tepui_core::procedure::{Outcome, Phase, ProcedureId};
 use tepui_core::scheduler::replicated::{Replicated, Step};
 use tepui_core::time::{Now, Wall};
-use tepui_services::{
-    ProcedureRequest, Request, Retention, Services, UPLOAD_LEASE, VolumeProcedure, VolumeState,
-};
 
 const UNDOES: &str = "operations.a-failure-changes-nothing";
 /// How long the result of a conversion waits for its agent.

@@ -6,11 +6,11 @@ use tepui_api::change::words::apps::{
     DefinedVolume, EarlierData, EmptyData, LeftData, Owner, Part, Remark, VolumeChange,
 };
 use tepui_api::schedulers::named_volumes::group_of;
-use tepui_process::access::Caller;
-use tepui_services::{
+use tepui_apps::{
     App, Changed, DataFate, Effect, EmptyVolume, PathId, Plan, Retention, Services, VolumeState,
     VolumeView,
 };
+use tepui_process::access::Caller;
 
 /// For how many empty volumes a plan looks for earlier data.
 const SEARCHED_MAX: usize = 100;

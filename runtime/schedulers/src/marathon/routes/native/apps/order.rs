@@ -14,12 +14,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tepui_api::change::{CHANGES_MAX, Change as Ordered};
 use tepui_api::schedulers::protocol::Order;
-use tepui_core::access::Action;
-use tepui_formats::marathon::read::{self, Problems};
-use tepui_services::{
+use tepui_apps::{
     AppChange, Change, Command, Control, Deployment, DeploymentId, Error as Rejected, Force,
     Intent, Mode, PathId, Services,
 };
+use tepui_core::access::Action;
+use tepui_formats::marathon::read::{self, Problems};
 
 /// An order whose definitions are read.
 pub struct ParsedOrder {

@@ -4,8 +4,8 @@ use super::order::Target;
 use super::report::{SubjectFacts, difference};
 use tepui_api::change::Change;
 use tepui_api::change::words::apps::{Effect, Pace, Part, Remark};
+use tepui_apps::{App, Changed, Effect as Planned, PathId, RollingLimits};
 use tepui_core::resources::Scalar;
-use tepui_services::{App, Changed, Effect as Planned, PathId, RollingLimits};
 
 /// The app whose instances an effect starts or stops, and how.
 pub fn of_instances<'a>(effect: &'a Planned, changed: &Changed) -> Option<(&'a PathId, Effect)> {

@@ -15,13 +15,13 @@ use tepui_api::change::words::apps::{Effect, Part, Plan, Remark, Started, Subjec
 use tepui_api::change::{Change as Ordered, differences};
 use tepui_api::schedulers::FailedDeployment;
 use tepui_api::schedulers::protocol::Order;
-use tepui_core::time::Now;
-use tepui_process::access::Caller;
-use tepui_services::{
+use tepui_apps::{
     ActionKind, App, AppChange, AppDifference, AppView, Change, Changed, Command, Control,
     Deployment, DeploymentId, Effect as Planned, Error as Rejected, Force, Intent, PathId,
     Plan as CorePlan, Publication, RefusalReason, Services,
 };
+use tepui_core::time::Now;
+use tepui_process::access::Caller;
 
 /// How many apps of a deployment's current step a plan describes.
 const PROGRESS_MAX: usize = 10;
