@@ -25,7 +25,8 @@
 //! are separate Mesos tasks only in launches, statuses and kills.
 //!
 //! A named volume ([`GroupVolume`]) is stored as an [`App`] that never has a task. It belongs to a
-//! group, and tasks mount it by reference. `scheduler/named` hosts it.
+//! group, and tasks mount it by reference. `scheduler/named` hosts it. The records of data have an
+//! [`Owner`], which says whether they are an app's or a named volume's.
 //!
 //! # Where it differs from Marathon
 //!

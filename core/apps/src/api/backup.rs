@@ -5,6 +5,7 @@
 //! its result is reported, so a lost reply loses nothing.
 
 use super::{DeletionCause, PlaceJob, PlaceRequest, Repository};
+use crate::definition::Owner;
 use crate::definition::PathId;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -47,7 +48,8 @@ pub struct Backup {
     /// What the backup contains.
     pub label: BackupLabel,
     /// The app of the volumes. It may have been destroyed.
-    pub app: PathId,
+    #[serde(rename = "app")]
+    pub owner: Owner,
     /// The agent that stores the backup. For one in the place, the agent that made or found it.
     pub agent: Arc<Agent>,
     /// The size of the archive, or of the files in the place. Zero if it is not known yet.

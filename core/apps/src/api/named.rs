@@ -1,5 +1,6 @@
 //! Named volumes as users see them, and what a change does to the data of any volume.
 
+use crate::definition::Owner;
 use crate::definition::{Definition, GroupVolume, PathId};
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -70,7 +71,7 @@ pub struct DataChanges {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeftVolume {
     /// The named volume, or the app whose own volumes these are.
-    pub owner: PathId,
+    pub owner: Owner,
     /// The key and the host name of the volume, or of each instance's volumes.
     pub copies: Vec<(Arc<str>, String)>,
     /// The paths at which the changed apps saw the data.

@@ -1,5 +1,6 @@
 //! Persistent volumes as users see them.
 
+use crate::definition::Owner;
 use crate::definition::{Definition, PathId};
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -83,7 +84,7 @@ pub struct StrayView {
     /// The key of the reservation.
     pub key: Arc<str>,
     /// The app that the reservation's key names. That app may not exist.
-    pub app: PathId,
+    pub owner: Owner,
     /// The agent that has the volumes.
     pub agent: Arc<Agent>,
     /// The role of the reservation.
@@ -123,7 +124,8 @@ pub struct Deletion {
     /// The key of the reservation.
     pub key: Arc<str>,
     /// The app that the volumes belonged to.
-    pub app: PathId,
+    #[serde(rename = "app")]
+    pub owner: Owner,
     /// The agent that has the volumes.
     pub agent_id: AgentId,
     /// The agent's host name; `None` for a spare that was not created yet.

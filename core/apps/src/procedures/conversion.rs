@@ -264,7 +264,7 @@ impl Running {
                 .unwrap_or(&view.apps.config.role);
             let spare = view.volumes.spare(&pair.spare, view.apps);
             if spare.is_none_or(|spare| spare.role != *role) {
-                return Err(format!("the role of {} has changed", pair.app.shown()));
+                return Err(format!("the role of {} has changed", pair.owner));
             }
         }
         let spares = Vec::from_iter(record.pairs.iter().map(|pair| Arc::clone(&pair.spare)));

@@ -20,8 +20,8 @@ impl Record {
         if self.hold == Hold::Nothing {
             // A named volume without data must not be created elsewhere meanwhile.
             let new = self.pairs.iter().filter(|pair| pair.source.is_none());
-            let named = new.filter(|pair| pair.app.is_named_volume());
-            held.extend(named.map(|pair| (pair.app.clone(), None)));
+            let named = new.filter(|pair| pair.owner.volume().is_some());
+            held.extend(named.map(|pair| (pair.owner.id().clone(), None)));
             return held;
         }
         // An exchange may have emptied the source. That concerns no volume that replaces it.
@@ -35,7 +35,7 @@ impl Record {
         }
         if self.closed.is_empty() {
             let sources = self.sources();
-            held.extend(sources.map(|one| (one.owner.clone(), Some(Arc::clone(&one.key)))));
+            held.extend(sources.map(|one| (one.owner.id().clone(), Some(Arc::clone(&one.key)))));
             return held;
         }
         held.extend(self.closed.iter().map(|id| (id.clone(), None)));
@@ -67,7 +67,7 @@ impl Procedures {
         for record in self.before_swap() {
             if record.hold == Hold::Stopped && record.closed.is_empty() {
                 let id = &record.common.id;
-                holds.extend(record.sources().map(|one| (&one.owner, &one.key, id)));
+                holds.extend(record.sources().map(|one| (one.owner.id(), &one.key, id)));
             }
         }
         holds

@@ -356,7 +356,7 @@ impl Procedures {
                     why = format!("{}. The backup is read again", why.trim_end_matches('.'));
                     // After a test, the app's own data is in order.
                     if !self.running[index].record.is_test()
-                        && let Some(way) = turn.view().volumes.other_backup(backup, &pair.app)
+                        && let Some(way) = turn.view().volumes.other_backup(backup, pair.owner.id())
                     {
                         why += &format!(". If it proves damaged, {way}");
                     }

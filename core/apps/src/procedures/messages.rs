@@ -19,7 +19,7 @@ pub(super) fn names<'a>(ids: impl IntoIterator<Item = &'a PathId>) -> String {
 
 /// Names the jobs and one-off commands that mount a volume. `None` if none is known.
 fn jobs_on(source: &SourceVolume, view: View<'_>) -> Option<String> {
-    let name = source.owner.shown();
+    let name = source.owner.to_string();
     let users = view.apps.named.foreign_users(&name)?;
     let tasks = users.tasks.iter().take(NAMED_TASKS_MAX);
     let mut listed = Vec::from_iter(tasks.map(|user| user.task_id.to_string()));
@@ -169,7 +169,7 @@ impl Record {
         let app = self.subject();
         let to = &self.target_name;
         if let Some(conversion) = &self.conversion {
-            let new = names(self.pairs.iter().map(|pair| &pair.app));
+            let new = names(self.pairs.iter().map(|pair| pair.owner.id()));
             let from = conversion.from.shown();
             return format!("The data of {from} is now in {new}. {}", conversion.advice);
         }
@@ -193,7 +193,7 @@ impl Record {
             (_, [only]) => format!("Restored {app} on {to} from {}.{idle}", only.origin_text()),
             (_, all) => {
                 let each =
-                    |pair: &VolumePair| format!("{} from {}", pair.app.shown(), pair.origin_text());
+                    |pair: &VolumePair| format!("{} from {}", pair.owner, pair.origin_text());
                 format!(
                     "Restored on {to}: {}.",
                     Vec::from_iter(all.iter().map(each)).join(", ")
@@ -226,7 +226,7 @@ impl Record {
         }
         let has_its_data = self.sources().all(|source| is_attached(&source.key));
         let is_needed = |source: &SourceVolume| {
-            let service = view.apps.services.get(&source.owner);
+            let service = view.apps.services.get(source.owner.id());
             service.is_some_and(|service| service.needs_volume(&source.key))
         };
         let has_stopped = self.hold == Hold::Stopped;

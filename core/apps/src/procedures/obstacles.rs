@@ -7,6 +7,7 @@ use crate::definition::PathId;
 use crate::service::VolumeHosts;
 use alloc::format;
 use alloc::string::String;
+use alloc::string::ToString;
 use tepui_core::ids::AgentId;
 use tepui_core::procedure::Phase;
 
@@ -23,7 +24,7 @@ impl Record {
         if self.has_swapped() {
             let mut pairs = self.pairs.iter();
             let detached = pairs.find(|pair| view.current_set(&pair.spare).is_none())?;
-            return Some(format!("{} has lost the new volume", detached.app.shown()));
+            return Some(format!("{} has lost the new volume", detached.owner));
         }
         for (app, config) in &self.versions {
             match view.apps.catalog.app(app) {
@@ -50,7 +51,7 @@ impl Record {
     fn obstacle_at_source(&self, source: &SourceVolume, view: View<'_>) -> Option<String> {
         let key = &source.key;
         let Some(VolumeSet { agent, .. }) = view.current_set(key) else {
-            let owner = source.owner.shown();
+            let owner = source.owner.to_string();
             return Some(format!("the volume {key} no longer belongs to {owner}"));
         };
         // A restore does not read the volume that it replaces.

@@ -7,6 +7,7 @@ use crate::definition::PathId;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
+use alloc::string::ToString;
 use alloc::sync::Arc;
 use core::time::Duration;
 use tepui_core::procedure::{Outcome, Phase};
@@ -93,7 +94,7 @@ impl Running {
         record.restarts += 1;
         for pair in &mut record.pairs {
             turn.order(Order::DeleteSpare(&pair.spare));
-            pair.spare = turn.add_spare(&pair.app, &record.target, self.deadline);
+            pair.spare = turn.add_spare(pair.owner.id(), &record.target, self.deadline);
         }
         let text = "The scheduler's leader has changed, so the copy starts again.";
         record.common.note(turn.now.wall, text);
@@ -183,7 +184,7 @@ impl Running {
             let source = BTreeSet::from_iter(pair.source.iter().map(|one| Arc::clone(&one.key)));
             let checked = view.volumes.check_attach(&spare, &source, view.apps);
             if checked.is_err() && !self.record.is_unused {
-                return Err(format!("the volumes of {} have changed", pair.app.shown()));
+                return Err(format!("the volumes of {} have changed", pair.owner));
             }
         }
         for pair in &self.record.pairs {
@@ -244,18 +245,18 @@ impl SourceVolume {
     /// Whether jobs or one-off commands may mount the volume. Tasks on an absent agent cannot reach
     /// its replacement.
     pub(super) fn awaits_jobs(&self, view: View<'_>) -> bool {
-        if self.was_absent || !self.owner.is_named_volume() {
+        if self.was_absent || self.owner.app().is_some() {
             return false;
         }
-        let users = view.apps.named.foreign_users(&self.owner.shown());
+        let users = view.apps.named.foreign_users(&self.owner.to_string());
         users.is_none_or(|users| !users.is_complete || users.count > 0)
     }
 
     pub(super) fn is_used(&self, view: View<'_>) -> bool {
         if self.was_absent {
             false
-        } else if self.owner.is_named_volume() {
-            !view.apps.is_unmounted(&self.owner)
+        } else if self.owner.volume().is_some() {
+            !view.apps.is_unmounted(self.owner.id())
         } else {
             view.apps.has_task_on(&self.key)
         }
@@ -265,7 +266,7 @@ impl SourceVolume {
 impl VolumePair {
     /// Whether the attached spare of an instance has a ready task, or needs none.
     fn is_ready(&self, view: View<'_>) -> bool {
-        let Some(service) = view.apps.services.get(&self.app) else {
+        let Some(service) = view.apps.services.get(self.owner.id()) else {
             return true;
         };
         match service.task_on(&self.spare) {
@@ -327,15 +328,15 @@ impl Record {
 
     /// Whether the task on a replaced volume is still stopping.
     pub(super) fn awaits_stop(&self, view: View<'_>) -> bool {
-        let mut own = self.sources().filter(|one| !one.owner.is_named_volume());
+        let mut own = self.sources().filter(|one| one.owner.app().is_some());
         own.any(|source| source.is_used(view))
     }
 
     /// An app that is not ready on its new volumes yet.
     pub(super) fn late_app(&self, view: View<'_>) -> Option<&PathId> {
-        let mut own = self.pairs.iter().filter(|pair| !pair.app.is_named_volume());
+        let mut own = self.pairs.iter().filter(|pair| pair.owner.app().is_some());
         match own.find(|pair| !pair.is_ready(view)) {
-            Some(pair) => Some(&pair.app),
+            Some(pair) => Some(pair.owner.id()),
             None => self.apps.iter().find(|id| !is_serving(id, view)),
         }
     }

@@ -5,6 +5,7 @@ use super::conversion::Conversion;
 use super::scratch::ScratchWork;
 use crate::Writes;
 use crate::api::{Absence, Backup, ExchangedVolume};
+use crate::definition::Owner;
 use crate::definition::{PathId, Version};
 use crate::keys::{self, PROCEDURE};
 use alloc::string::String;
@@ -82,7 +83,8 @@ pub(super) enum DataOrigin {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct VolumePair {
     /// The app or named volume that gets the spare.
-    pub app: PathId,
+    #[serde(rename = "app")]
+    pub owner: Owner,
     /// `None` if there was no volume.
     pub source: Option<SourceVolume>,
     pub spare: Arc<str>,
@@ -95,7 +97,7 @@ pub(super) struct VolumePair {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct SourceVolume {
     /// The app or named volume that it is attached to.
-    pub owner: PathId,
+    pub owner: Owner,
     pub key: Arc<str>,
     pub agent: Arc<Agent>,
     /// Whether the agent was absent at the start, so that nothing waits for its task to stop.

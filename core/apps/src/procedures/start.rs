@@ -9,7 +9,7 @@ use super::{Host, Procedures, Running, Scope, Turn, refusal};
 use crate::api::{
     Answer, Error, PlannedCopy, ProcedureOrder, RefusalReason, Reply, VolumePlan, VolumeWork,
 };
-use crate::definition::PathId;
+use crate::definition::Owner;
 use crate::service::VolumeHosts;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -219,7 +219,7 @@ fn add_pair(
     } = &planned.plan.copies[index];
     let target = &planned.plan.target;
     let source = replaced.as_ref().map(|replaced| SourceVolume {
-        owner: PathId::of_volume(&replaced.key).expect("it is attached"),
+        owner: Owner::of_key(&replaced.key).expect("it is attached"),
         key: Arc::clone(&replaced.key),
         agent: Arc::clone(&replaced.agent),
         was_absent: replaced.absence.is_some(),
@@ -228,7 +228,7 @@ fn add_pair(
     if let Some((definition, exchanged)) = planned.exchanges.get(index) {
         let time = deadline.since(turn.now.mono);
         return VolumePair {
-            app: app.clone(),
+            owner: Owner::from(app.clone()),
             source,
             spare: turn
                 .host
@@ -249,7 +249,7 @@ fn add_pair(
     VolumePair {
         scratch: backup.as_ref().and_then(scratch),
         is_unsized: definition.app.is_unsized_volume(),
-        app: app.clone(),
+        owner: Owner::from(app.clone()),
         source,
         spare: turn.add_spare(app, target, deadline),
         origin,

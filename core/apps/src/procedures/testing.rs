@@ -53,7 +53,7 @@ struct History<'a> {
 
 impl Record {
     fn tested(&self) -> Option<&PathId> {
-        Some(&self.pairs.first().filter(|_| self.is_test())?.app)
+        Some(self.pairs.first().filter(|_| self.is_test())?.owner.id())
     }
 
     fn ending(&self) -> &End {

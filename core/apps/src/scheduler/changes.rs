@@ -70,7 +70,7 @@ impl Services {
         changed.data = self.data_changes(changes, &proposal, &intent.start_empty);
         if intent.wipe {
             let left = changed.data.left_behind.iter_mut();
-            for own in left.filter(|left| !left.owner.is_named_volume()) {
+            for own in left.filter(|left| left.owner.app().is_some()) {
                 own.fate = DataFate::Deleted;
             }
         }

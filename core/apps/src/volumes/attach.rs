@@ -48,7 +48,7 @@ impl Volumes {
             return apps
                 .catalog
                 .archive
-                .get(&kept.app, kept.version)
+                .get(kept.owner.id(), kept.version)
                 .ok_or_else(missing);
         }
         let stray = self.strays.get(key);
@@ -278,7 +278,7 @@ impl Volumes {
     fn keep_indefinitely(&mut self, key: &Arc<str>, turn: &mut Turn<'_>) {
         if let Some(kept) = self.kept.get_mut(key) {
             kept.is_undecided = false;
-            if kept.app.is_named_volume() {
+            if kept.owner.volume().is_some() {
                 // An unused volume that a user has decided against does not return by itself.
                 kept.state = VolumeState::Replaced;
             }

@@ -1,8 +1,9 @@
 //! Deletes volumes. Each deletion is stored until the agent confirms it.
 
 use super::{Apps, DAY, Order, Timer, Turn, Volumes, after, restored_deadline, volume_error};
+use crate::api::VolumeState;
 use crate::api::{Deletion, DeletionCause, Error, Event};
-use crate::definition::PathId;
+use crate::definition::{Owner, PathId};
 use crate::keys::{self, DELETION};
 use crate::service::Service;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -112,6 +113,22 @@ impl Deletions {
     }
 }
 
+/// Whether `cause` can delete volumes of this owner. `detached` is their state, unless they are
+/// attached or unknown.
+const fn may_delete(owner: &Owner, detached: Option<VolumeState>, cause: DeletionCause) -> bool {
+    match (owner, cause) {
+        (_, DeletionCause::Wiped) => true,
+        (Owner::App(_), DeletionCause::AppRemoved) => true,
+        (Owner::App(_), DeletionCause::Expired | DeletionCause::Reclaimed) => detached.is_some(),
+        // A named volume outlives its apps and its group.
+        (Owner::Volume(_), DeletionCause::AppRemoved) => false,
+        // Its own data never expires, even while it is unused. Only other copies do.
+        (Owner::Volume(_), DeletionCause::Expired | DeletionCause::Reclaimed) => {
+            matches!(detached, Some(VolumeState::Spare | VolumeState::Replaced))
+        }
+    }
+}
+
 impl Volumes {
     /// The deletions that agents have not carried out yet.
     pub fn pending_deletions(&self) -> Vec<Arc<Deletion>> {
@@ -124,15 +141,21 @@ impl Volumes {
     /// record by a stored deletion, and requests offers. The data is destroyed when the agent next
     /// offers the volume, so a task may still be stopping on it.
     pub(super) fn delete(&mut self, key: &Arc<str>, cause: DeletionCause, turn: &mut Turn<'_>) {
-        let Some(app) = PathId::of_volume(key) else {
+        let Some(owner) = Owner::of_key(key) else {
             return;
         };
-        let Some(location) = self.remove_record(&app, key, turn) else {
+        let state = self.kept.get(key).map(|kept| kept.state);
+        let Some(location) = self.remove_record(owner.id(), key, turn) else {
             return;
         };
+        // A panic ends the step before anything is stored, so the data stays.
+        assert!(
+            may_delete(&owner, state, cause),
+            "{cause:?} must not delete {key}"
+        );
         let deletion = Arc::new(Deletion {
             key: Arc::clone(key),
-            app,
+            owner,
             agent_id: location.agent_id,
             host: location.agent.map(|agent| agent.hostname.clone()),
             cause,
@@ -203,13 +226,15 @@ impl Volumes {
     /// Refuses to wipe a volume that is unknown, or that is attached and has a task.
     pub fn check_wipe(&self, key: &Arc<str>, apps: Apps<'_>) -> Result<(), Error> {
         let missing = || Error::NoVolume(key.as_ref().into());
-        let id = PathId::of_volume(key).ok_or_else(missing)?;
+        let owner = Owner::of_key(key).ok_or_else(missing)?;
         self.recorded_agent_id(key, apps).ok_or_else(missing)?;
-        if id.is_named_volume() {
-            apps.check_wipe(&id, key)?;
+        let id = owner.id();
+        match owner {
+            Owner::App(_) => {}
+            Owner::Volume(_) => apps.check_wipe(id, key)?,
         }
         if apps.attached_agent(key).is_some()
-            && let Some(task) = apps.services[&id].task_on(key)
+            && let Some(task) = apps.services[id].task_on(key)
         {
             let message = format!("{} uses this volume: scale {id} down first.", task.id);
             return Err(volume_error(message));

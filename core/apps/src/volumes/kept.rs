@@ -7,6 +7,7 @@
 use super::{Apps, DAY, Order, Timer, Turn, Volumes, after, restored_deadline, volume_error};
 use crate::api::{DeletionCause, Error, Retention, VolumeSet, VolumeState};
 use crate::catalog::Archive;
+use crate::definition::Owner;
 use crate::definition::{Definition, PathId, Version};
 use crate::keys::{self, KEPT};
 use crate::service::{Past, spare_needs};
@@ -34,7 +35,8 @@ pub type KeptVolumes = BTreeMap<Arc<str>, Kept>;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Kept {
-    pub(super) app: PathId,
+    #[serde(rename = "app")]
+    pub(super) owner: Owner,
     /// The version of the app that defines the volumes' paths and sizes. Holds a reference in the
     /// archive.
     pub(super) version: Version,
@@ -106,11 +108,11 @@ pub fn restore(
         let kept: Kept = wire::decode(bytes)?;
         // Skip the entry if its app version is no longer stored. In that case, a leader of an
         // earlier release destroyed the volume without deleting this entry.
-        if archive.get(&kept.app, kept.version).is_none() {
+        if archive.get(kept.owner.id(), kept.version).is_none() {
             continue;
         }
-        archive.load(&kept.app, kept.version)?;
-        archive.retain(&kept.app, kept.version);
+        archive.load(kept.owner.id(), kept.version)?;
+        archive.retain(kept.owner.id(), kept.version);
         if kept.retention == Retention::Timed {
             let end = restored_deadline(now, kept.until);
             timers.set(Timer::Kept(key.into()), end);
@@ -148,7 +150,7 @@ impl Volumes {
     /// app's definition is retained in the archive for that purpose, and offers are requested so
     /// that the reservation is seen in its new state.
     fn add_kept(&mut self, key: &Arc<str>, kept: Kept, time: Duration, turn: &mut Turn<'_>) {
-        turn.order(Order::RetainVersion(&kept.app, kept.version));
+        turn.order(Order::RetainVersion(kept.owner.id(), kept.version));
         self.timers
             .set(Timer::Kept(Arc::clone(key)), turn.now.mono + time);
         turn.order(Order::Sweep);
@@ -226,7 +228,7 @@ impl Volumes {
         let kept = self.kept.remove(key)?;
         self.lost.remove(key);
         turn.step.delete(keys::key(KEPT, key));
-        turn.order(Order::ReleaseVersion(&kept.app, kept.version));
+        turn.order(Order::ReleaseVersion(kept.owner.id(), kept.version));
         self.timers.cancel(&Timer::Kept(Arc::clone(key)));
         // Request offers (a "sweep"), so that the reservation is seen and handled in its new state.
         turn.order(Order::Sweep);
@@ -276,7 +278,7 @@ impl Volumes {
             return;
         };
         let kept = Kept {
-            app: id.clone(),
+            owner: Owner::from(id.clone()),
             version: definition.version,
             state: keeping.state,
             agent_id: detached.agent.id.clone(),
@@ -324,8 +326,10 @@ impl Volumes {
     /// Returns the keys of the volumes whose apps were removed by the change with this version.
     pub(super) fn kept_since(&self, version: Version) -> Vec<Arc<str>> {
         let all = self.kept.iter();
-        let left = all.filter(|(_, kept)| {
-            kept.state == VolumeState::Kept && kept.since == version && !kept.app.is_named_volume()
+        let left = all.filter(|(_, kept)| match kept.owner {
+            Owner::App(_) => kept.state == VolumeState::Kept && kept.since == version,
+            // A wipe of the removed apps must not take their group's volumes along.
+            Owner::Volume(_) => false,
         });
         left.map(|(key, _)| Arc::clone(key)).collect()
     }
@@ -363,7 +367,7 @@ impl Volumes {
         turn: &mut Turn<'_>,
     ) -> Arc<str> {
         let kept = Kept {
-            app: id.clone(),
+            owner: Owner::from(id.clone()),
             version,
             state: VolumeState::Spare,
             agent_id,
@@ -408,7 +412,7 @@ impl Volumes {
     pub fn spare(&self, key: &Arc<str>, apps: Apps<'_>) -> Option<VolumeSet> {
         let kept = self.spare_record(key)?;
         let agent = kept.agent.clone()?;
-        let definition = apps.catalog.archive.get(&kept.app, kept.version)?;
+        let definition = apps.catalog.archive.get(kept.owner.id(), kept.version)?;
         Some(VolumeSet {
             agent,
             role: apps.role_of(Some(&definition.app)),
@@ -446,8 +450,11 @@ impl Volumes {
             // only the volumes.
             let pool = turn.host.pool();
             pool.fit(turn.now, key, agent_id, &Needs::default(), None);
-        } else if let Some(definition) =
-            turn.apps().catalog.archive.get(&before.app, before.version)
+        } else if let Some(definition) = turn
+            .apps()
+            .catalog
+            .archive
+            .get(before.owner.id(), before.version)
         {
             // If the spare (volumes that are created ahead of time for one instance) has several
             // volumes, wait until all of them are offered.
@@ -480,7 +487,12 @@ impl Volumes {
         let now = turn.now;
         let mut is_waiting = false;
         for (key, kept) in self.kept.iter().filter(|(_, kept)| kept.agent.is_none()) {
-            let Some(definition) = turn.apps().catalog.archive.get(&kept.app, kept.version) else {
+            let Some(definition) = turn
+                .apps()
+                .catalog
+                .archive
+                .get(kept.owner.id(), kept.version)
+            else {
                 continue;
             };
             let config = turn.apps().config;
@@ -504,6 +516,8 @@ impl Volumes {
     }
 
     pub fn kept_references(&self) -> impl Iterator<Item = (&PathId, Version)> {
-        self.kept.values().map(|kept| (&kept.app, kept.version))
+        self.kept
+            .values()
+            .map(|kept| (kept.owner.id(), kept.version))
     }
 }

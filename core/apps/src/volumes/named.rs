@@ -210,7 +210,7 @@ impl Volumes {
 
     /// The named volumes that have unattached reservations.
     pub fn kept_named_volumes(&self) -> BTreeSet<PathId> {
-        let ids = self.kept.values().map(|kept| &kept.app);
+        let ids = self.kept.values().map(|kept| kept.owner.id());
         ids.filter(|id| id.is_named_volume()).cloned().collect()
     }
 
@@ -247,9 +247,9 @@ impl Volumes {
         for (key, kept) in self
             .kept
             .iter()
-            .filter(|(_, one)| one.app.is_named_volume())
+            .filter(|(_, one)| one.owner.volume().is_some())
         {
-            recorded.push((kept.app.clone(), Arc::clone(key)));
+            recorded.push((kept.owner.id().clone(), Arc::clone(key)));
         }
         for (id, key) in &recorded {
             self.remove_stray(key, turn);

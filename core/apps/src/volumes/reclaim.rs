@@ -172,7 +172,7 @@ impl Volumes {
                 && kept.agent_id == agent_id
                 && rescued_at.is_none_or(|at| at < kept.since.0)
             {
-                let volume = (kept.since, key, kept.app.clone());
+                let volume = (kept.since, key, kept.owner.id().clone());
                 offered.entry(agent_id).or_default().push(volume);
             }
         }

@@ -70,7 +70,7 @@ impl Volumes {
         kept.state = VolumeState::Replaced;
         kept.since = Version(turn.now.wall);
         kept.is_undecided = is_undecided;
-        let id = kept.app.clone();
+        let id = kept.owner.id().clone();
         let is_absent = self.hosts.absence(&kept.agent_id).is_some();
         match self.time_for_copied(&id, turn.apps()) {
             _ if is_absent => self.set_retention(key, Retention::Lost, turn),

@@ -4,7 +4,7 @@ use super::hosts::is_same_host;
 use super::stray::StrayState;
 use super::{Apps, Volumes, of_app};
 use crate::api::{DataWarning, Retention, StrayView, VolumeState, VolumeView};
-use crate::definition::{PathId, Version};
+use crate::definition::{Owner, PathId, Version};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
@@ -38,7 +38,7 @@ impl Volumes {
             }
         }
         for (key, kept) in &self.kept {
-            let definition = apps.catalog.archive.get(&kept.app, kept.version);
+            let definition = apps.catalog.archive.get(kept.owner.id(), kept.version);
             views.extend(definition.map(|definition| VolumeView {
                 key: Arc::clone(key),
                 definition,
@@ -47,7 +47,7 @@ impl Volumes {
                 state: kept.state,
                 agent_id: kept.agent_id.clone(),
                 agent: kept.agent.clone(),
-                task_id: task_on(&kept.app, key, apps),
+                task_id: task_on(kept.owner.id(), key, apps),
                 kept: Some((kept.since.0, kept.until)),
                 retention: kept.retention,
                 absence: hosts.absence(&kept.agent_id),
@@ -65,7 +65,7 @@ impl Volumes {
             {
                 views.push(StrayView {
                     key: Arc::clone(key),
-                    app,
+                    owner: Owner::from(app),
                     agent: Arc::clone(&stray.agent),
                     role: stray.role.clone(),
                     volumes: stray.volumes.clone(),
@@ -91,7 +91,7 @@ impl Volumes {
         let duplicates = self.hosts.duplicates().map(|(key, _)| key);
         let others = self.strays.keys().chain(duplicates);
         let mut ids: BTreeSet<PathId> = others.filter_map(|key| PathId::of_volume(key)).collect();
-        ids.extend(self.kept.values().map(|kept| kept.app.clone()));
+        ids.extend(self.kept.values().map(|kept| kept.owner.id().clone()));
         for app in &ids {
             // The loop above has reported the dispute of an app that waits.
             let conflicts = self.conflicts(app, apps).into_iter();

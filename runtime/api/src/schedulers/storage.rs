@@ -213,9 +213,9 @@ impl From<&tepui_apps::Backup> for Backup {
             BackupOrigin::Found => "found",
         };
         let host = backup.repository.is_none().then_some(&backup.agent);
-        let (app_id, volume) = match backup.app.is_named_volume() {
-            true => (String::new(), Some(backup.app.shown())),
-            false => (backup.app.to_string(), None),
+        let (app_id, volume) = match &backup.owner {
+            tepui_apps::Owner::Volume(name) => (String::new(), Some(name.to_string())),
+            tepui_apps::Owner::App(id) => (id.to_string(), None),
         };
         Backup {
             id: backup.label.id.to_string(),

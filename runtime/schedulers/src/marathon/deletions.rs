@@ -44,10 +44,9 @@ pub fn audit_deletions(instance: &Instance<Services>, audit: Audit) {
 fn record(audit: &Audit, deletion: &Deletion) {
     let host = (deletion.host.as_deref()).unwrap_or(deletion.agent_id.as_str());
     let Deletion {
-        key, app, cause, ..
+        key, owner, cause, ..
     } = deletion;
-    let app = app.shown();
-    let object = format!("volume {key} of {app} on {host}, because {cause}");
+    let object = format!("volume {key} of {owner} on {host}, because {cause}");
     tracing::info!("deletes the {object}");
     audit.record("tepui service", "delete_volume", object);
 }
@@ -60,7 +59,7 @@ fn record_backup(audit: &Audit, backup: &Backup, cause: DeletionCause) {
     let object = format!(
         "backup {} of {} {}, because {because}",
         backup.label.id,
-        backup.app.shown(),
+        backup.owner,
         backup.location()
     );
     tracing::info!("deletes the {object}");

@@ -47,7 +47,7 @@ fn change_for(services: &Services, request: &Request) -> Option<(VolumeChange, b
         Request::Backups(BackupRequest::Make(id)) => VolumeChange::BackUp(id.clone()),
         Request::Backups(BackupRequest::Verify(id)) => VolumeChange::VerifyBackups(only(id)),
         Request::Backups(BackupRequest::Wipe(id)) => VolumeChange::DeleteBackups {
-            owner: services.backup(id)?.app.clone(),
+            owner: services.backup(id)?.owner.id().clone(),
             backups: only(id),
         },
         Request::Procedures(ProcedureRequest::Start(order)) if !order.dry_run => {

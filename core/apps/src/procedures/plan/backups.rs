@@ -12,7 +12,7 @@ impl<'a> Planner<'a> {
     pub(super) fn backup_with_id(&self, id: &str) -> Result<&'a Arc<Backup>, Error> {
         let found = self.view.volumes.backup(id);
         let remaining = found.filter(|backup| {
-            let of_app = self.view.volumes.backups_of_app(&backup.app);
+            let of_app = self.view.volumes.backups_of_app(backup.owner.id());
             of_app.contains(backup)
         });
         remaining.ok_or_else(|| {
@@ -123,7 +123,7 @@ impl<'a> Planner<'a> {
         // An app with the backup's id may have been created after that volume's was destroyed.
         let source = match self.volumes.iter().find(|one| one.key == *key) {
             Some(volume) => Some(Arc::clone(&volume.definition)),
-            None => self.view.definition(&backup.app),
+            None => self.view.definition(backup.owner.id()),
         };
         match source.and_then(|source| self.app.uncovered_mount(&source.app)) {
             Some(problem) => {

@@ -10,11 +10,12 @@ use crate::api::{
     Problem,
 };
 use crate::catalog::{Layout, Proposal};
-use crate::definition::{App, Definition, PathId};
+use crate::definition::{App, Definition, Owner, PathId};
 use crate::service::DataHold;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
+use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -137,7 +138,7 @@ impl Services {
         }
         if !copies.is_empty() {
             let left = LeftVolume {
-                owner: owner.clone(),
+                owner: Owner::from(owner.clone()),
                 copies,
                 paths,
                 fate,
@@ -278,27 +279,27 @@ impl DataChanges {
     fn explain(&self, owner: &PathId) -> Option<String> {
         let rename = self.renames.iter().find(|one| one.to == *owner);
         let mut all = self.left_behind.iter();
-        let left = all.find(|left| rename.is_none_or(|one| one.from == left.owner))?;
+        let left = all.find(|left| rename.is_none_or(|one| one.from == *left.owner.id()))?;
         let fate = match left.fate {
             DataFate::StaysDefined | DataFate::KeptIndefinitely => "which stays until it is wiped",
             DataFate::KeptFor(_) => "which is deleted when its keep time ends",
             DataFate::Deleted => "which is deleted",
         };
-        let from = left.owner.shown();
+        let from = left.owner.to_string();
         let to = owner.shown();
-        let remedy = if owner.is_named_volume() && left.owner.is_named_volume() {
+        let remedy = if owner.is_named_volume() && left.owner.volume().is_some() {
             format!("first run `tepui volumes rename {from} {to}`")
         } else if owner.is_named_volume() {
             format!("first run `tepui volumes convert {from} --name {to}`")
-        } else if left.owner.is_named_volume() {
+        } else if left.owner.volume().is_some() {
             format!("mount {from} instead")
         } else {
-            let group = left.owner.ancestors().find(|group| {
+            let group = left.owner.id().ancestors().find(|group| {
                 let rest = to.strip_prefix(*group);
                 rest.is_some_and(|rest| rest.starts_with('/'))
             });
             let group = group.unwrap_or_default().trim_end_matches('/');
-            let app = left.owner.parts().next_back().unwrap_or_default();
+            let app = left.owner.id().parts().next_back().unwrap_or_default();
             format!(
                 "keep the id {from}, or first run `tepui volumes convert {from} --name \
                  {group}/{app}-data` and mount that volume in {to}"
@@ -308,7 +309,7 @@ impl DataChanges {
             "{} starts empty, and the change leaves {} behind, {fate}. To keep using that data, \
              {remedy}.",
             describe(owner),
-            describe(&left.owner)
+            describe(left.owner.id())
         ))
     }
 
@@ -317,7 +318,7 @@ impl DataChanges {
         let mut hints = Vec::new();
         for empty in self.start_empty.iter().take(MESSAGES_MAX) {
             let owner = &empty.owner;
-            let is_own = |left: &LeftVolume| !left.owner.is_named_volume();
+            let is_own = |left: &LeftVolume| left.owner.app().is_some();
             let needs_no_order = !owner.is_named_volume() && self.left_behind.iter().all(is_own);
             if (needs_no_order || self.unconfirmed.contains(owner))
                 && let Some(text) = self.explain(owner)

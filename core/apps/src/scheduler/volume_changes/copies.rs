@@ -60,7 +60,11 @@ impl Services {
                 });
             }
         }
-        for stray in self.strays().into_iter().filter(|one| one.app == *owner) {
+        for stray in self
+            .strays()
+            .into_iter()
+            .filter(|one| one.owner.id() == owner)
+        {
             all.push(VolumeCopy {
                 condition: stray.condition(),
                 agent_id: stray.agent.id.clone(),

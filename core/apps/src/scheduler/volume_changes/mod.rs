@@ -123,21 +123,21 @@ impl Services {
             VolumeChange::BackUp(id) => vec![without_new_tasks(id)],
             VolumeChange::VerifyBackups(ids) => {
                 let backups = ids.iter().filter_map(|id| self.backup(id));
-                let owners = BTreeSet::from_iter(backups.map(|backup| &backup.app));
+                let owners = BTreeSet::from_iter(backups.map(|backup| backup.owner.id()));
                 owners.into_iter().map(data_of).collect()
             }
             VolumeChange::Start(order) => {
                 let mut affected = self.affected_by_procedure(&order.work, now);
                 // A restore may read the backup of another app.
                 let backup = order.work.backup_id().and_then(|id| self.backup(id));
-                affected.extend(backup.map(|backup| data_of(&backup.app)));
+                affected.extend(backup.map(|backup| data_of(backup.owner.id())));
                 affected
             }
             VolumeChange::Control(id, _) => {
                 let Some(found) = self.procedure(now, id) else {
                     return Vec::new();
                 };
-                let of_backup = found.backup.iter().map(|backup| &backup.app);
+                let of_backup = found.backup.iter().map(|backup| backup.owner.id());
                 let owners = of_backup.chain(&found.apps).map(data_of);
                 let mounting = found.mounting.iter().map(without_new_tasks);
                 owners.chain(mounting).collect()
@@ -278,7 +278,7 @@ impl Services {
             self.refuse_in_trial(&Request::Backups(BackupRequest::Wipe(Arc::clone(id))))?;
             // A backup that has expired is accepted, because a wipe makes its deletion final.
             match self.volumes.backup_view(id) {
-                Some(view) if view.backup.app == *owner => views.push(view),
+                Some(view) if view.backup.owner.id() == owner => views.push(view),
                 _ => return Err(no_backup(id)),
             }
         }

@@ -166,7 +166,7 @@ fn beside_another_team_a_group_gets_half_of_a_hosts_space() {
     let of = |app: &str| {
         site.listed()
             .iter()
-            .filter(|one| one.app == path(app))
+            .filter(|one| *one.owner.id() == path(app))
             .count()
     };
     assert_eq!((of("/db"), of("/other/db")), (4, 2));

@@ -4,7 +4,7 @@ use super::*;
 use crate::tests::hosts::sized;
 
 fn owners(changes: &DataChanges) -> (Vec<String>, Vec<String>) {
-    let left = changes.left_behind.iter().map(|one| one.owner.shown());
+    let left = changes.left_behind.iter().map(|one| one.owner.to_string());
     let empty = changes.start_empty.iter().map(|one| one.owner.shown());
     (left.collect(), empty.collect())
 }

@@ -6,7 +6,7 @@ use crate::api::{
     Availability, Backup, BackupCommand, BackupContents, BackupCopy, BackupLabel, BackupOrigin,
     CopyFailure, Event, Repository,
 };
-use crate::definition::{App, PathId, Version};
+use crate::definition::{App, Owner, PathId, Version};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
@@ -334,7 +334,7 @@ impl Volumes {
         let key = &copy.label.volume;
         let backup = Arc::new(Backup {
             label: copy.label.clone(),
-            app: owner,
+            owner: Owner::from(owner),
             agent: Arc::clone(&copy.target),
             bytes,
             origin: match copy.is_manual {

@@ -220,7 +220,7 @@ impl Backups {
         let of_volume = self.by_volume.entry(Arc::clone(&backup.label.volume));
         of_volume.or_default().insert(Arc::clone(&id));
         let neighbors = match &backup.repository {
-            Some(_) => self.by_owner.entry(backup.app.clone()).or_default(),
+            Some(_) => self.by_owner.entry(backup.owner.id().clone()).or_default(),
             None => self.by_agent.entry(backup.agent.id.clone()).or_default(),
         };
         neighbors.insert(Arc::clone(&id));
@@ -231,7 +231,7 @@ impl Backups {
         if let Some(BackupRecord { backup, .. }) = self.records.remove(id) {
             unindex(&mut self.by_volume, &backup.label.volume, id);
             unindex(&mut self.by_agent, &backup.agent.id, id);
-            unindex(&mut self.by_owner, &backup.app, id);
+            unindex(&mut self.by_owner, backup.owner.id(), id);
         }
     }
 

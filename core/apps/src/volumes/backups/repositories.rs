@@ -8,7 +8,7 @@ use super::{Apps, BACKUPS_MAX, BackupRecord, Backups, Condition, Turn};
 use crate::api::{
     Availability, Backup, BackupOrigin, DeletionCause, PlaceJob, Repository, StoredSnapshot,
 };
-use crate::definition::PathId;
+use crate::definition::{Owner, PathId};
 use crate::service::Service;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -88,7 +88,7 @@ impl Repositories {
     }
 
     pub fn on_stored(&mut self, backup: &Backup) {
-        let state = self.owners.entry(backup.app.clone()).or_default();
+        let state = self.owners.entry(backup.owner.id().clone()).or_default();
         state.stored.insert(Arc::clone(&backup.label.id));
     }
 
@@ -134,7 +134,7 @@ impl Repositories {
 impl Place {
     pub fn availability(&self, backup: &Backup) -> Availability {
         let (Some(state), Some(repository)) = (
-            self.repositories.owners.get(&backup.app),
+            self.repositories.owners.get(backup.owner.id()),
             &backup.repository,
         ) else {
             return Availability::Unknown;
@@ -346,7 +346,7 @@ impl Backups {
                 .is_some_and(|one| repository < one.repository_of(owner));
             let backup = Backup {
                 label,
-                app: owner.clone(),
+                owner: Owner::from(owner.clone()),
                 agent: Arc::clone(&agent),
                 bytes: 0,
                 origin: match snapshot.is_manual {
@@ -368,7 +368,7 @@ impl Backups {
     pub(super) fn plan_forgetting(&mut self, needed: &BTreeSet<Arc<str>>, turn: &mut Turn<'_>) {
         // Freeing space moves the data of other backups, and readers take no lock.
         let read = needed.iter().filter_map(|id| self.records.get(id));
-        let mut read = BTreeSet::from_iter(read.map(|record| record.backup.app.clone()));
+        let mut read = BTreeSet::from_iter(read.map(|record| record.backup.owner.id().clone()));
         let Some(place) = &mut self.place else { return };
         place
             .repositories
@@ -427,7 +427,7 @@ impl Backups {
 
     fn start_forgetting(&mut self, backup: Arc<Backup>, turn: &Turn<'_>) {
         let now = turn.now.mono;
-        let owner = backup.app.clone();
+        let owner = backup.owner.id().clone();
         let Some(place) = &mut self.place else { return };
         let state = place.repositories.owners.entry(owner.clone()).or_default();
         let failed = state.failed_deletions.clone();

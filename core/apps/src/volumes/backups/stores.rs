@@ -5,9 +5,10 @@
 
 use super::{Apps, BACKUPS_MAX, BackupRecord, Backups, Condition, Turn, Volumes};
 use crate::api::{Availability, Backup, BackupJob, BackupListing, BackupOrigin, StoredBackup};
-use crate::definition::PathId;
+use crate::definition::{Owner, PathId};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
+use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
@@ -193,7 +194,7 @@ impl Backups {
     fn bytes_of_team(&self, team: &Zone, agent_id: &AgentId) -> u64 {
         let ids = self.by_agent.get(agent_id).into_iter().flatten();
         let stored = ids.map(|id| &self.records[id].backup);
-        let own = stored.filter(|backup| Zone::of_app(&backup.app.shown()) == *team);
+        let own = stored.filter(|backup| Zone::of_app(&backup.owner.to_string()) == *team);
         own.fold(0, |sum, backup| sum.saturating_add(backup.bytes))
     }
 }
@@ -278,7 +279,7 @@ impl Backups {
             {
                 let backup = Arc::new(Backup {
                     label,
-                    app,
+                    owner: Owner::from(app),
                     agent: Arc::clone(agent),
                     bytes,
                     origin: BackupOrigin::Found,

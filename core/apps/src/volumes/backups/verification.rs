@@ -56,7 +56,7 @@ impl Verifier {
 
     /// The app or named volume whose backup is being read.
     pub fn owner(&self) -> Option<&PathId> {
-        Some(&self.reading()?.0.app)
+        Some(self.reading()?.0.owner.id())
     }
 
     pub fn is_requested(&self, id: &str) -> bool {
@@ -138,7 +138,8 @@ impl Backups {
     }
 
     fn can_be_read(&self, record: &BackupRecord) -> bool {
-        let is_pruned = |place: &super::place::Place| place.is_deleting_for(&record.backup.app);
+        let is_pruned =
+            |place: &super::place::Place| place.is_deleting_for(record.backup.owner.id());
         record.deletion.is_none() && !self.place.as_ref().is_some_and(is_pruned)
     }
 
@@ -178,7 +179,9 @@ impl Backups {
         let Some(backup) = backup else { return };
         let failed = self.verifier.failed.get(&backup.label.id);
         let agent = match backup.repository {
-            Some(_) => self.agent_for_place(&backup.app, failed.map_or(0, |one| one.count), apps),
+            Some(_) => {
+                self.agent_for_place(backup.owner.id(), failed.map_or(0, |one| one.count), apps)
+            }
             None => Some(Arc::clone(&backup.agent)),
         };
         let Some(agent) = agent else { return };
@@ -247,13 +250,13 @@ impl Backups {
             return;
         };
         // The others were suspects when the repository was left, and keep their later verdicts.
-        if *repository != place.repository_of(&backup.app) {
+        if *repository != place.repository_of(backup.owner.id()) {
             return;
         }
         place.leave(repository, turn.step);
         // An attempt in progress may refer to the damaged data too.
         self.stop_attempts_in(repository);
-        let others = self.of_owner(&backup.app).filter(|other| {
+        let others = self.of_owner(backup.owner.id()).filter(|other| {
             other.backup.repository == backup.repository
                 && !matches!(other.condition, Condition::Damaged(..))
         });

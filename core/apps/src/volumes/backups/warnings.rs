@@ -79,7 +79,7 @@ impl Volumes {
                 why.trim_end_matches('.'),
                 wipe()
             );
-            return Some(warning(backup.app.clone(), *since, text));
+            return Some(warning(backup.owner.id().clone(), *since, text));
         }
         let since = record.collapsed_at?;
         let newest =
@@ -92,7 +92,7 @@ impl Volumes {
             named(),
             wipe()
         );
-        Some(warning(backup.app.clone(), since, text))
+        Some(warning(backup.owner.id().clone(), since, text))
     }
 
     fn warnings_about_place(&self, now: Wall, apps: Apps<'_>) -> Vec<DataWarning> {

@@ -82,7 +82,7 @@ impl Volumes {
         // the removal of its app reattaches it without checking its host. So does one that a
         // warning advises users to undelete, and an unused named volume.
         let is_timed = self.kept.get(key).is_some_and(|kept| {
-            let is_unused = kept.state == VolumeState::Kept && kept.app.is_named_volume();
+            let is_unused = kept.state == VolumeState::Kept && kept.owner.volume().is_some();
             kept.retention == Retention::Timed || kept.awaits_decision() || is_unused
         });
         let is_used = turn.apps().attached_agent(key).is_some() || is_timed;

@@ -2,8 +2,8 @@
 //! the answers with the current ones. The files also document the protocol.
 //!
 //! Each block consists of a command line, a line `----`, the answer, and an empty line. Lines that
-//! begin with `#` are comments. `TEPUI_REWRITE=1 cargo test -p tepui-core-master --test machines dialogue`
-//! replaces the answers by the current ones.
+//! begin with `#` are comments. `TEPUI_REWRITE=1 cargo test -p tepui-core-master --test machines
+//! dialogue` replaces the answers by the current ones.
 
 mod log;
 mod registry;

@@ -32,8 +32,8 @@ fn apps_of(event: &Event) -> Vec<&PathId> {
         | Event::DeploymentSucceeded(plan)
         | Event::DeploymentFailed(plan, _) => plan.apps.iter().map(|app| &app.id).collect(),
         Event::AppTerminated(id) | Event::RoutesChanged(Some(id)) => vec![id],
-        Event::VolumeDeleted(deletion) => vec![&deletion.app],
-        Event::BackupMade(backup) | Event::BackupDeleted(backup, _) => vec![&backup.app],
+        Event::VolumeDeleted(deletion) => vec![deletion.owner.id()],
+        Event::BackupMade(backup) | Event::BackupDeleted(backup, _) => vec![backup.owner.id()],
         _ => Vec::new(),
     }
 }

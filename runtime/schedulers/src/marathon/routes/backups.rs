@@ -25,7 +25,7 @@ pub async fn listed(call: &Call, question: ListBackups) -> Result<Backups, Error
     let is_wanted = |owner: &PathId| {
         sees(&call.caller, owner) && (names.is_empty() || names.contains(&owner.shown()))
     };
-    backups.retain(|view| is_wanted(&view.backup.app));
+    backups.retain(|view| is_wanted(view.backup.owner.id()));
     statuses.retain(|status| is_wanted(&status.app));
     aside((backups.len() + statuses.len()) * 400, move || {
         let mut all = Backups {
@@ -101,7 +101,7 @@ pub fn audit(call: &Call, ids: &BTreeSet<Arc<str>>, owner: &PathId) {
 pub async fn owners(call: &Call, ids: &BTreeSet<Arc<str>>) -> Result<Vec<PathId>, Error> {
     let wanted = ids.clone();
     let found = call.read(move |all, _| {
-        let owner = |id: &Arc<str>| Some(all.backup(id)?.app.clone());
+        let owner = |id: &Arc<str>| Some(all.backup(id)?.owner.id().clone());
         Vec::from_iter(wanted.iter().map(owner))
     });
     let mut by_owner: BTreeMap<PathId, BTreeSet<Arc<str>>> = BTreeMap::new();

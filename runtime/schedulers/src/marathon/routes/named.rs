@@ -49,7 +49,7 @@ fn keys(services: &Services, id: &PathId, meant: Meant) -> Vec<Arc<str>> {
         }
     }
     let strays = services.strays().into_iter();
-    keys.extend(strays.filter(|one| one.app == *id).map(|one| one.key));
+    keys.extend(strays.filter(|one| one.owner.id() == id).map(|one| one.key));
     keys
 }
 

@@ -207,12 +207,12 @@ async fn resolve_backup(call: &Call, id: &str) -> Result<Arc<str>, Error> {
     all.retain(|view| {
         let own = &view.backup.label.id;
         let is_meant = **own == *id || (id.len() >= SHORT_ID && own.starts_with(id));
-        is_meant && view.deletion.is_none() && sees(&call.caller, &view.backup.app)
+        is_meant && view.deletion.is_none() && sees(&call.caller, view.backup.owner.id())
     });
     let id = excerpt(id);
     match &all[..] {
         [view] => {
-            call.require(Action::ManageData, &view.backup.app)?;
+            call.require(Action::ManageData, view.backup.owner.id())?;
             Ok(Arc::clone(&view.backup.label.id))
         }
         [] => {

@@ -140,8 +140,8 @@ pub async fn listed(call: &Call) -> Result<Listed, Error> {
     });
     let (mut views, mut strays, mut deletions, named) = all.await?;
     views.retain(|view| sees(&call.caller, &view.definition.app.id));
-    strays.retain(|view| sees(&call.caller, &view.app));
-    deletions.retain(|deletion| sees(&call.caller, &deletion.app));
+    strays.retain(|view| sees(&call.caller, view.owner.id()));
+    deletions.retain(|deletion| sees(&call.caller, deletion.owner.id()));
     let config = call.api.settings.config.clone();
     let measured = call.api.volumes.latest();
     aside(

@@ -61,8 +61,8 @@ fn left_behind(json: &mut Object<'_>, left: &LeftVolume) {
         DataFate::KeptFor(time) => ("expires", Some(time.as_secs())),
         DataFate::Deleted => ("deleted", None),
     };
-    json.put("owner", left.owner.shown());
-    json.put("named", left.owner.is_named_volume());
+    json.put("owner", left.owner.to_string());
+    json.put("named", left.owner.volume().is_some());
     json.values("paths", &left.paths);
     json.objects("copies", &left.copies, |json, (key, host)| {
         json.put("id", &**key);

@@ -65,7 +65,7 @@ pub fn stray(view: &StrayView) -> Volume {
     let reserved = view.volumes.first().map(|one| one.size.to_f64() as u64);
     Volume {
         id: view.key.to_string(),
-        app_id: app_id(&view.app),
+        app_id: app_id(view.owner.id()),
         number: None,
         state: view.condition().name().into(),
         agent_id: view.agent.id.to_string(),
@@ -76,8 +76,8 @@ pub fn stray(view: &StrayView) -> Volume {
         kept_since: Some(view.since.into()),
         kept_until: None,
         paths: paths.collect(),
-        name: name(&view.app),
-        named: view.app.is_named_volume().then(|| NamedDetails {
+        name: name(view.owner.id()),
+        named: view.owner.volume().is_some().then(|| NamedDetails {
             size_mib: reserved.filter(|size| *size > UNSIZED_MIB),
             ..NamedDetails::default()
         }),
@@ -87,8 +87,8 @@ pub fn stray(view: &StrayView) -> Volume {
 pub fn deletion(deletion: &Deletion) -> storage::Deletion {
     storage::Deletion {
         id: deletion.key.to_string(),
-        app_id: app_id(&deletion.app),
-        volume: name(&deletion.app),
+        app_id: app_id(deletion.owner.id()),
+        volume: name(deletion.owner.id()),
         agent_id: deletion.agent_id.to_string(),
         host: deletion.host.clone(),
         cause: deletion.cause.name().into(),

@@ -85,7 +85,7 @@ pub fn overview(leader: &Services, hosts: &[HostRow]) -> Overview {
         });
     }
     for view in leader.strays() {
-        let Some(workload) = workload(&view.app) else {
+        let Some(workload) = workload(view.owner.id()) else {
             continue;
         };
         overview.volumes.push(VolumeRow {
@@ -101,7 +101,7 @@ pub fn overview(leader: &Services, hosts: &[HostRow]) -> Overview {
     let remaining = leader
         .backups()
         .into_iter()
-        .filter(|view| view.deletion.is_none() && workload(&view.backup.app).is_some());
+        .filter(|view| view.deletion.is_none() && workload(view.backup.owner.id()).is_some());
     overview.backups = remaining
         .map(|view| view.backup.label.id.to_string())
         .collect();

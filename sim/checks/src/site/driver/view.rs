@@ -170,11 +170,11 @@ pub(crate) fn site_view(leader: &Services, limit_mib: Option<u64>) -> SiteView {
     for view in leader
         .strays()
         .iter()
-        .filter(|one| is_in_group(one.app.as_str()))
+        .filter(|one| is_in_group(one.owner.id().as_str()))
     {
         site.copies.push(CopyRow {
             key: view.key.to_string(),
-            owner: owner_of(&view.app),
+            owner: owner_of(view.owner.id()),
             state: match view.is_disputed {
                 true => CopyState::Disputed,
                 false => CopyState::Replaced,
@@ -208,9 +208,9 @@ pub(crate) fn site_view(leader: &Services, limit_mib: Option<u64>) -> SiteView {
         }
     }
     for view in leader.backups() {
-        if view.deletion.is_none() && is_in_group(view.backup.app.as_str()) {
+        if view.deletion.is_none() && is_in_group(view.backup.owner.id().as_str()) {
             let id = view.backup.label.id.to_string();
-            site.backups.push((id, owner_of(&view.backup.app)));
+            site.backups.push((id, owner_of(view.backup.owner.id())));
         }
     }
     site

@@ -210,7 +210,7 @@ impl Site {
         let workload = pick(&mut self.rng, &[Workload::Database, Workload::Pair]);
         let exists = seen.app(workload).is_some_and(|app| app.instances > 0);
         let mut backups = leader.backups();
-        backups.retain(|view| Workload::of(view.backup.app.as_str()).is_some());
+        backups.retain(|view| Workload::of(view.backup.owner.id().as_str()).is_some());
         let order = match self.rng.below(20) {
             drawn if drawn == 0 || !exists => {
                 let build = operator.good_build(workload);

@@ -86,7 +86,7 @@ fn check_permission(leader: &Services, build: &Build) -> Verdict {
     let statuses = leader.backup_statuses();
     let has_backups = leader.backups().iter().any(|view| {
         let backup = &view.backup;
-        backup.app == new.id
+        *backup.owner.id() == new.id
             && backup.origin == BackupOrigin::Scheduled
             && view.deletion.is_none()
             && statuses.iter().any(|one| one.volume == backup.label.volume)

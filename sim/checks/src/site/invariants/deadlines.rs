@@ -175,7 +175,7 @@ pub(super) fn is_disputed(leader: &Services, volumes: &[VolumeView], app: &PathI
         || leader
             .strays()
             .iter()
-            .any(|one| one.app == *app && one.is_disputed)
+            .any(|one| one.owner.id() == app && one.is_disputed)
 }
 
 impl Check for Deadlines {

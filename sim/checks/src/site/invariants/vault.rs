@@ -95,7 +95,7 @@ fn check_deletion(site: &Site, deleted: &Snapshot, was_good: bool) -> Verdict {
 /// Why the app has not had a good backup and a passed test since `since`.
 fn unproven(site: &Site, leader: &Services, app: &PathId, since: Wall) -> Option<String> {
     let has_backup = leader.backups().iter().any(|view| {
-        view.backup.app == *app
+        view.backup.owner.id() == app
             && view.backup.label.taken_at > since
             && view.availability == Availability::Available
             && site.hosts.place.is_good(&view.backup.label.id)

@@ -72,7 +72,7 @@ fn preview(bench: &mut Bench, change: Change, left: &[(&str, DataFate)], empty: 
     let mut found = Vec::from_iter(
         data.left_behind
             .iter()
-            .map(|one| (name(&one.owner), one.fate)),
+            .map(|one| (name(one.owner.id()), one.fate)),
     );
     found.sort_by(|one, other| one.0.cmp(&other.0));
     let found = Vec::from_iter(found.iter().map(|(name, fate)| (name.as_str(), *fate)));

@@ -390,7 +390,10 @@ fn check_newest(volume: &Volume, lists: &Lists) -> Verdict {
         .iter()
         .filter(|one| one.view.definition.app.id == *app);
     if expected.is_none() && instances.count() == 1 {
-        let earlier = lists.backups.iter().filter(|one| one.backup.app == *app);
+        let earlier = lists
+            .backups
+            .iter()
+            .filter(|one| one.backup.owner.id() == app);
         let newest = earlier.filter_map(|one| newest_of(&one.backup.label.volume));
         expected = newest.max_by_key(|label| label.taken_at);
     }

@@ -47,9 +47,9 @@ fn check_remedy(preview: &Changed, decision: &Decision) -> Verdict {
     let ([left], [empty]) = (&data.left_behind[..], &data.start_empty[..]) else {
         return Ok(());
     };
-    let (from, to) = (left.owner.shown(), empty.owner.shown());
+    let (from, to) = (left.owner.to_string(), empty.owner.shown());
     let is_refused = !data.unconfirmed.is_empty();
-    let remedy = match (left.owner.is_named_volume(), empty.owner.is_named_volume()) {
+    let remedy = match (left.owner.volume().is_some(), empty.owner.is_named_volume()) {
         (false, false) => format!("tepui volumes convert {from}"),
         _ if !is_refused => return Ok(()),
         (true, true) => format!("tepui volumes rename {from} {to}"),
@@ -149,7 +149,7 @@ impl Site {
         check_remedy(preview, decision)?;
         self.check_empty(data, &expected, decision)?;
         let mut left = data.left_behind.iter();
-        let leaves_named = left.any(|one| one.owner.is_named_volume());
+        let leaves_named = left.any(|one| one.owner.volume().is_some());
         let mut unconfirmed = BTreeSet::new();
         for empty in data.start_empty.iter().map(|one| &one.owner) {
             let is_ordered = matches!(&decision.request,
@@ -199,7 +199,8 @@ impl Site {
         decision: &Decision,
     ) -> Verdict {
         let expected = decision.before.expect(file);
-        let named = BTreeSet::from_iter(data.left_behind.iter().map(|one| owner_of(&one.owner)));
+        let named =
+            BTreeSet::from_iter(data.left_behind.iter().map(|one| owner_of(one.owner.id())));
         let is_possible =
             |owner| expected.left.contains(owner) || expected.unmounted.contains(owner);
         if !expected.left.is_subset(&named) || !named.iter().all(is_possible) {
@@ -207,7 +208,7 @@ impl Site {
             return Err((PREVIEWS, found));
         }
         for left in &data.left_behind {
-            let fate = match owner_of(&left.owner) {
+            let fate = match owner_of(left.owner.id()) {
                 Owner::Volume(name) if file.volumes.contains_key(&name) => DataFate::StaysDefined,
                 Owner::Volume(_) => DataFate::KeptIndefinitely,
                 Owner::App(name) if file.apps.contains_key(&name) => DataFate::KeptIndefinitely,

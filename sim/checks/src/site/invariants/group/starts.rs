@@ -240,7 +240,7 @@ impl Case<'_> {
 
     fn backups_of(&self, owner: &Owner) -> Vec<&BackupView> {
         let all = self.decision.backups.iter();
-        all.filter(|one| one.deletion.is_none() && owner_of(&one.backup.app) == *owner)
+        all.filter(|one| one.deletion.is_none() && owner_of(one.backup.owner.id()) == *owner)
             .collect()
     }
 

@@ -88,7 +88,7 @@ impl Earlier {
         reclaims_early: bool,
     ) {
         let mut left = changed.data.left_behind.iter();
-        let own = left.find(|left| left.owner == app.id);
+        let own = left.find(|left| *left.owner.id() == app.id);
         part.remarks.extend(match own.map(|left| left.fate) {
             Some(DataFate::KeptFor(time)) => Some(Remark::VolumesKept {
                 seconds: time.as_secs(),
@@ -151,8 +151,8 @@ pub fn add(
     let data = &changed.data;
     for left in &data.left_behind {
         let hosts = BTreeSet::from_iter(left.copies.iter().map(|(_, host)| host));
-        parts[index_of(&left.owner)].data.left.push(LeftData {
-            owner: owner(&left.owner),
+        parts[index_of(left.owner.id())].data.left.push(LeftData {
+            owner: owner(left.owner.id()),
             paths: left.paths.iter().cloned().collect(),
             hosts: hosts.into_iter().cloned().collect(),
             fate: left.fate,
