@@ -188,6 +188,11 @@ fn attempt(nodes: &mut Nodes, probe: &Probe) -> Result<Facts, String> {
         "help" => add_help(nodes, line.trim_end_matches(" --help"), text, &mut found),
         _ => panic!("{mode} is not a mode: {}", probe.line),
     }
+    // No output was recorded as an empty list of JSON values. But whether a command has text for
+    // people can depend on the time, as with the messages that `tepui notify log` lists.
+    if mode == "change" && line.starts_with("tepui") && !line.contains("--json") {
+        facts::fields("", &Value::Array(Vec::new()), &mut found);
+    }
     found.retain(|fact| !excluded.iter().any(|text| fact.contains(text)));
     if !answer.media_type.is_empty() {
         found.insert(format!("Content-Type: {}", answer.media_type));

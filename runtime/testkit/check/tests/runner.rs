@@ -30,8 +30,8 @@ fn sample(name: &str, library: &str) -> PathBuf {
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("runner-{name}"));
     let manifest = format!(
         "[workspace]\nmembers = ['features']\n[package]\nname = 'sample'\nedition = '2024'\n\
-         [dev-dependencies]\ntepui-check = {{ path = {:?} }}\n",
-        env!("CARGO_MANIFEST_DIR")
+         [dev-dependencies]\ntepui-needs = {{ path = {:?} }}\n",
+        concat!(env!("CARGO_MANIFEST_DIR"), "/../../../sim/needs")
     );
     let packages = "# prometheus\nprometheus promtool\nhaproxy\n";
     for (file, text) in [
