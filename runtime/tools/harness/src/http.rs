@@ -96,8 +96,11 @@ impl Response {
 }
 
 fn append(from: &mut dyn BufRead, length: usize, to: &mut Vec<u8>) -> io::Result<()> {
-    to.reserve(length);
-    if from.take(length as u64).read_to_end(to)? < length {
+    // Not directly into `to`: `take` would fill all its spare capacity with zeros for each chunk.
+    let mut part = Vec::with_capacity(length);
+    let read = from.take(length as u64).read_to_end(&mut part);
+    to.append(&mut part);
+    if read? < length {
         return Err(ErrorKind::UnexpectedEof.into());
     }
     Ok(())
