@@ -41,6 +41,8 @@ pub fn until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
             start.elapsed() < WAIT_TIMEOUT,
             "timed out waiting until  {what}"
         );
-        std::thread::sleep(pause_after(asked.elapsed()));
+        // A long wait is usually for a timer, and each check costs a server a connection.
+        let backoff = (start.elapsed() / 20).min(Duration::from_millis(100));
+        std::thread::sleep(pause_after(asked.elapsed()).max(backoff));
     }
 }
