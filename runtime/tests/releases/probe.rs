@@ -111,7 +111,9 @@ pub fn run(nodes: &mut Nodes, probes: &[Probe]) -> Vec<Probe> {
                 }
                 Err(_) => {
                     nodes.assert_sound();
-                    std::thread::sleep(pause_after(asked.elapsed()).max(POLL));
+                    // Some probes wait half a minute, and each attempt may start a process.
+                    let backoff = (start.elapsed() / 8).clamp(POLL, Duration::from_secs(1));
+                    std::thread::sleep(pause_after(asked.elapsed()).max(backoff));
                 }
             }
         }
