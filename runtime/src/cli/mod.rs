@@ -181,7 +181,7 @@ fn parse(line: &[OsString]) -> Result<Arguments, clap::Error> {
     if let Some(arguments) = parse_scheduled(first, line) {
         return Ok(arguments);
     }
-    let program = parser(first);
+    let mut program = parser(first);
     if help::asks_for_all(&words) {
         // Ignore errors, which only mean that the program reading the output has closed the pipe.
         let _ = help::with_all_commands(program).print_long_help();
@@ -193,7 +193,10 @@ fn parse(line: &[OsString]) -> Result<Arguments, clap::Error> {
         report(grammar::unknown(&words, shown.map(clap::Command::get_name)));
         std::process::exit(code::USAGE.into());
     }
-    let mut program = help::with_daily_commands(program);
+    if !is_command {
+        // Only the program's own help lists the commands.
+        program = help::with_daily_commands(program);
+    }
     match program.try_get_matches_from_mut(line) {
         Ok(matches) => Arguments::from_arg_matches(&matches),
         Err(error) => Err(grammar::with_advice(error, &program, &line[1..])),
