@@ -2,7 +2,6 @@
 //! binary does not contain them: `tepui-sim-schedulers` has their program and their scenarios.
 
 mod jobs;
-mod network;
 pub mod operator;
 mod plans;
 mod services;
@@ -21,7 +20,7 @@ pub fn add_to(schedulers: Schedulers) -> Schedulers {
         .run_by(tepui_sim_workloads::CHECKS_COMMAND)
         .with_replicated::<jobs::Owners>("jobs")
         .with_replicated::<jobs::Burst>("job_burst")
-        .with_replicated::<network::NetworkUsers>("network")
+        .with_replicated::<Simulated<{ Preset::Network as usize }>>("network")
         .with_replicated::<Simulated<{ Preset::Operator as usize }>>("operator")
         .with_replicated::<Simulated<{ Preset::Place as usize }>>("place")
         .with_replicated::<Simulated<{ Preset::Teams as usize }>>("teams")

@@ -24,7 +24,8 @@ use driver::Driver;
 use driver::watched::{Call, Watched};
 use generator::Generator;
 use generator::features::{Features, Settings};
-use hosts::{CALL_TOKEN, Certificates, Hosts, Trouble};
+use hosts::machines::Machines;
+use hosts::{ACME_TOKEN, AcmeDriver, CALL_TOKEN, Certificates, Fact, Hosts, Network, Trouble};
 use invariants::Checks;
 use invariants::group::tracked::Tracked;
 use invariants::group::{duties, marks, tasks};
@@ -36,13 +37,14 @@ use tepui_apps::{
 };
 use tepui_core::ids::AgentId;
 use tepui_core::message::operator::Request as MasterRequest;
+use tepui_core::message::scheduler::Call as MasterCall;
 use tepui_core::model::FrameworkInfo;
 use tepui_core::procedure::Phase;
 use tepui_core::resources::Role;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Failure;
 use tepui_sim::replicated::{ClusterEvent, Cue, Intervention, Process, Users};
-use tepui_sim_workloads::network::POLL_TOKEN;
+use tepui_sim_workloads::network::{NetworkHosts, POLL_TOKEN};
 
 type Context<'a> = tepui_sim::replicated::Context<'a, Watched>;
 
@@ -70,6 +72,7 @@ enum Stage {
 enum Wake {
     Look,
     Order,
+    Publish,
     Blow(String, Phase),
     /// The leading master fails, if this operation still runs.
     Failover(String),
@@ -87,8 +90,10 @@ pub(crate) struct Site {
     hosts: Hosts,
     generator: Generator,
     driver: Driver,
-    /// The client of the CA, if the run orders certificates.
+    /// The teams' ACME client, whose CA never fails.
     certificates: Option<Certificates>,
+    /// The publishers' ACME client.
+    acme: Option<AcmeDriver>,
 
     /// What the orders allow to happen to the volumes of the operator's apps.
     ledger: Ledger,
@@ -125,14 +130,20 @@ fn services<'a>(cx: &Context<'a>) -> Option<&'a Services> {
 
 impl Site {
     fn new(features: Features, script: Option<&Script>, rng: Rng) -> Site {
+        let mut users_rng = rng.clone();
+        let network = match features.publishers.then(|| Machines::new(&mut users_rng)) {
+            Some(machines) if features.machines => Network::Machines(machines),
+            _ => Network::Simple(NetworkHosts::default()),
+        };
         Site {
             stage: Stage::Random,
             wakes: BTreeMap::new(),
             last_token: 0,
-            hosts: Hosts::new(features.faults(), rng.fork("hosts")),
-            generator: Generator::new(&features, script, &rng),
+            hosts: Hosts::new(features.faults(), network, rng.fork("hosts")),
+            generator: Generator::new(&features, script, &users_rng),
             driver: Driver::default(),
             certificates: features.teams.then(|| Certificates::new(rng.fork("ca"))),
+            acme: features.acme.then(|| AcmeDriver::new(rng.fork("ca"))),
             ledger: Ledger::new(features.keep_volumes),
             operations: BTreeMap::new(),
             other_operations_at: Duration::ZERO,
@@ -198,11 +209,18 @@ impl Site {
         self.act(cx, leader);
     }
 
-    fn on_probe(&self, cx: &mut Context<'_>, term: u64, probe: Probe) {
+    fn on_probe(&mut self, cx: &mut Context<'_>, term: u64, probe: Probe) {
         let id = probe.id;
         let process = self.hosts.processes.get(&id.task_id);
         let is_healthy = process.is_some_and(|one| one.is_healthy(cx.now()));
-        let outcome = match is_healthy && cx.reaches(&id.task_id) {
+        let passes = is_healthy && cx.reaches(&id.task_id);
+        if passes
+            && let Some(machines) = self.hosts.network.machines()
+            && let Some(address) = machines.addresses.of(&id.task_id)
+        {
+            (self.hosts.facts).push(Fact::Passed(id.task_id.clone(), address));
+        }
+        let outcome = match passes {
             true => ProbeOutcome::Response(Response {
                 status: 200,
                 ..Response::default()
@@ -223,7 +241,10 @@ impl Site {
 
     fn on_leader(&mut self, cx: &mut Context<'_>) {
         self.hosts.weather.on_new_subscriber(cx.now());
-        self.hosts.network.plan_poll(cx);
+        if let Some(acme) = &mut self.acme {
+            acme.on_wake(cx);
+        }
+        self.hosts.network.on_leader(cx);
         if cx.leader().is_some_and(|one| one.is_rescued)
             && let Some(((leader, now), framework_id)) =
                 services(cx).zip(cx.leader_now()).zip(cx.framework_id())
@@ -296,7 +317,7 @@ impl<const PRESET: usize> Users for Simulated<PRESET> {
     fn describe(&self, info: &mut FrameworkInfo) {
         info.roles = vec![Role::new(APPS_ROLE).expect("it is a role")];
         info.capabilities.task_killing_state = true;
-        info.capabilities.long_running = true;
+        info.capabilities.long_running = !self.site.features.publishers;
     }
 
     fn on_wake(&mut self, cx: &mut Context<'_>, token: u64) {
@@ -305,7 +326,11 @@ impl<const PRESET: usize> Users for Simulated<PRESET> {
         site.hosts.clear_replaced_disks();
         match site.wakes.remove(&token) {
             None if token == CALL_TOKEN => site.hosts.complete_call(cx),
-            None if token == POLL_TOKEN => site.hosts.network.poll(cx),
+            None if token == POLL_TOKEN => site.hosts.network.on_wake(cx, &mut site.hosts.facts),
+            None if token == ACME_TOKEN => {
+                let acme = site.acme.as_mut();
+                acme.expect("it has asked for the wake-up").on_wake(cx);
+            }
             None => site.begin(cx),
             Some(Wake::Look) => {
                 site.tick(cx);
@@ -317,6 +342,7 @@ impl<const PRESET: usize> Users for Simulated<PRESET> {
                     site.give_next(cx);
                 }
             }
+            Some(Wake::Publish) => site.publish(cx),
             Some(Wake::Blow(id, phase)) => site.strike(cx, &id, phase),
             Some(Wake::Failover(id)) => site.fail_over_during(cx, &id),
             Some(Wake::Give(order)) if site.stage == Stage::Random => site.give(cx, *order),
@@ -340,6 +366,12 @@ impl<const PRESET: usize> Users for Simulated<PRESET> {
         if let Some(certificates) = &mut site.certificates {
             certificates.on_answer(cx, id, &result);
         }
+        if let Some(acme) = &mut site.acme {
+            acme.on_answer(cx, id, &result);
+        }
+        if let Network::Machines(machines) = &mut site.hosts.network {
+            machines.on_answer(cx, id, matches!(result, Ok(Ok(_))));
+        }
         let answer = result.ok();
         if let Some(sent) = site.on_answer(cx, id, answer.as_ref())
             && let Some(answer) = &answer
@@ -352,12 +384,23 @@ impl<const PRESET: usize> Users for Simulated<PRESET> {
 
     fn on_output(&mut self, cx: &mut Context<'_>, term: u64, output: Output) {
         let Simulated { site, checks } = self;
+        if let Some(acme) = &mut site.acme {
+            acme.on_output(cx, &output);
+        }
         match output {
             Output::Probe(probe) => site.on_probe(cx, term, probe),
             Output::Event(_, event) => {
                 site.on_event(cx, &event);
                 checks.run(site, cx, &|check, site, _| check.on_event(site, &event));
             }
+        }
+    }
+
+    fn on_call(&mut self, cx: &mut Context<'_>, term: u64, call: &MasterCall) {
+        let Simulated { site, checks } = self;
+        // The masters reject the calls of earlier terms.
+        if cx.term() == Some(term) {
+            checks.run(site, cx, &|check, site, cx| check.on_call(site, cx, call));
         }
     }
 
@@ -379,6 +422,11 @@ impl<const PRESET: usize> Users for Simulated<PRESET> {
         site.notice_faults(cx);
         let are_doomed = site.running().any(|one| one.trouble == Trouble::Crashes);
         site.hosts.start_app(cx, process, are_doomed);
+        if let Some(publishers) = &mut site.generator.publishers
+            && let Some(running) = site.hosts.processes.get_mut(&process.task.task_id)
+        {
+            running.healthy_at += publishers.draw_warm_up();
+        }
         checks.catch_up(site, cx);
     }
 

@@ -161,7 +161,6 @@ fn each_field_setting_and_request_is_drawn_or_has_a_reason() {
     let mut missing = BTreeSet::new();
     let sources = [
         "sim/checks/src/services",
-        "sim/checks/src/network",
         "sim/checks/src/site",
         "sim/workloads/src/sharing/apps",
     ];
@@ -201,7 +200,11 @@ fn each_field_setting_and_request_is_drawn_or_has_a_reason() {
 fn one_scenario_combines_all_features_of_the_operator() {
     let source = read(&path("sim/checks/src/site/generator/features.rs"));
     let scenario = read(&path("sim/checks/program/scenarios/operator/combined.yaml"));
-    let lines = block(&source, "struct Settings {", "\n}");
+    let lines = block(
+        &source,
+        "struct Settings {",
+        "other users than the operator",
+    );
     let fields = lines.filter_map(|line| line.trim().split_once(": "));
     let switches = fields.filter(|(_, kind)| kind.contains("bool"));
     let features = Vec::from_iter(switches.map(|(name, _)| name));

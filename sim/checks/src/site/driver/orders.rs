@@ -76,6 +76,11 @@ impl Site {
         self.send_orders(cx, orders, first);
     }
 
+    /// Sends a user's request that is not an order of the operator.
+    pub(crate) fn send_request(&mut self, cx: &mut Context<'_>, request: Request) {
+        self.send_orders(cx, Vec::new(), request);
+    }
+
     /// Sends the request of some orders. Half of the intents have the basis of a fresh plan.
     fn send_orders(&mut self, cx: &mut Context<'_>, orders: Vec<Order>, request: Request) {
         let confirmed = match self.rng.chance(1, 2) {

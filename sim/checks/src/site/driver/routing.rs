@@ -1,8 +1,8 @@
 //! Turns orders about the cluster network, load balancers and certificates into requests.
 
 use super::requests::{agent_id, setup};
-use crate::network::draw_acme;
 use crate::operator::model::RoutingOrder;
+use crate::site::generator::publishers::requests::draw_acme;
 use tepui_apps::{NetworkChange, Request, RoutingRequest, Services, SetupChange};
 use tepui_core::model::{BalancerHost, HostRef};
 use tepui_core::rng::Rng;

@@ -74,6 +74,8 @@ pub(crate) struct Watched {
     pub writes: u64,
     /// How many steps have written the record of an operation.
     pub record_writes: u64,
+    /// How many steps have changed the definitions of apps or groups.
+    pub definition_writes: u64,
     /// The scheduler. It is `None` between a rescue and the moment at which this leader steps down.
     services: Option<Services>,
     entries: Entries,
@@ -169,9 +171,12 @@ impl Watched {
         successor::store(&mut self.entries, step);
         self.writes += 1;
         self.listing.take();
-        let mut keys = step.writes.keys();
-        if keys.any(|key| key.starts_with("step:operation:")) {
+        let has_written = |prefix: &str| step.writes.keys().any(|key| key.starts_with(prefix));
+        if has_written("step:operation:") {
             self.record_writes += 1;
+        }
+        if has_written("definition:") || has_written("revision:") {
+            self.definition_writes += 1;
         }
     }
 
@@ -281,6 +286,7 @@ impl Replicated for Watched {
             is_rescued: entries.contains_key(RESCUED),
             writes: 0,
             record_writes: 0,
+            definition_writes: 0,
             services: Some(Services::restore(config, now, term, rng, entries)?),
             entries: entries.clone(),
             config: config.clone(),
@@ -313,6 +319,16 @@ impl Replicated for Watched {
         };
         self.record(step);
         answer
+    }
+
+    fn grows_state(call: &Call) -> bool {
+        matches!(call, Call::Request(request, _) if Services::grows_state(request))
+    }
+
+    fn on_region(&mut self, region: Option<&str>) {
+        if let Some(services) = &mut self.services {
+            services.on_region(region);
+        }
     }
 
     fn on_claims(&mut self, now: Now, statuses: &[ClaimStatus], step: &mut Step<Output>) {

@@ -1,7 +1,7 @@
 //! The definitions of the apps that have volumes of their own, or none.
 
-use crate::network::draw_routing;
 use crate::operator::model::{BACKUPS_KEPT, Build, Workload};
+use crate::site::generator::publishers::requests::draw_routing;
 use std::time::Duration;
 use tepui_apps::{
     App, Awaited, BackupPolicy, HealthCheck, PathId, Pod, PodContainer, PodMount, PodVolume,

@@ -13,7 +13,8 @@ use tepui_core::rng::Rng;
 /// A choice of features.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Preset {
-    /// The seed chooses among the features of `Operator` and `Site`, and weights their orders.
+    /// The seed chooses the users. Mostly it chooses among the features of `Operator` and `Site`,
+    /// and weights their orders.
     WholeSite,
     /// The operator's apps.
     Operator,
@@ -23,16 +24,19 @@ pub(crate) enum Preset {
     Place,
     /// A greedy team beside another one.
     Teams,
+    /// Publishers, on hosts that run the agent's machines, with CAs that fail.
+    Network,
 }
 
 impl Preset {
     /// In the order of their numbers.
-    pub const ALL: [Preset; 5] = [
+    pub const ALL: [Preset; 6] = [
         Preset::WholeSite,
         Preset::Operator,
         Preset::Site,
         Preset::Place,
         Preset::Teams,
+        Preset::Network,
     ];
 }
 
@@ -47,6 +51,11 @@ pub(crate) struct Settings {
     steps: Option<bool>,
     /// No seed chooses this, because it needs a queue in the scenario.
     sharing: bool,
+    // The settings below are for other users than the operator.
+    /// Whether the publishers enable the cluster network. Its hosts take most of the time of a long
+    /// run.
+    network: bool,
+    domains: u32,
     #[serde(skip)]
     pub script: Option<Script>,
 }
@@ -60,6 +69,8 @@ impl Default for Settings {
             backups: None,
             steps: None,
             sharing: false,
+            network: true,
+            domains: 0,
             script: None,
         }
     }
@@ -95,6 +106,14 @@ pub(crate) struct Features {
     pub place: bool,
     /// See [`Preset::Teams`].
     pub teams: bool,
+    /// Users change apps without volumes, and compete for their domains.
+    pub publishers: bool,
+    /// How many further domains one of their apps publishes all the time.
+    pub domains: u32,
+    /// They use the cluster network, and each host runs the agent's machines for it.
+    pub machines: bool,
+    /// Their certificates come from CAs that fail.
+    pub acme: bool,
     /// Whether the seed makes some kinds of orders more frequent.
     pub is_weighted: bool,
     /// The mean time between two orders.
@@ -114,7 +133,12 @@ pub(crate) struct Features {
 impl Features {
     pub fn draw(preset: Preset, settings: &Settings, rng: &mut Rng) -> Features {
         let is_drawn = preset == Preset::WholeSite;
-        let (apps, named_volumes) = match preset {
+        let users = match rng.fork("users").below(12) {
+            0 if is_drawn => Preset::Network,
+            _ => preset,
+        };
+        let publishers = users == Preset::Network;
+        let (apps, named_volumes) = match users {
             Preset::WholeSite => match rng.below(6) {
                 0 => (true, false),
                 1 => (false, true),
@@ -137,7 +161,11 @@ impl Features {
             _ => 30,
         };
         // The operations of the group need time, unless orders about the apps come in between.
-        let slowness = if !apps && rng.chance(1, 2) { 2 } else { 1 };
+        let slowness = if named_volumes && !apps && rng.chance(1, 2) {
+            2
+        } else {
+            1
+        };
         Features {
             apps,
             routing,
@@ -148,6 +176,11 @@ impl Features {
             steps,
             place: preset == Preset::Place,
             teams: preset == Preset::Teams,
+            publishers,
+            domains: settings.domains,
+            machines: publishers && settings.network,
+            // The deadlines of certificates assume that the leader's clock does not jump.
+            acme: preset == Preset::Network,
             is_weighted: is_drawn,
             every: settings.every * slowness,
             host_weight,
@@ -190,6 +223,11 @@ impl Features {
         };
         if self.named_volumes {
             config.drain = Duration::from_millis(300);
+        }
+        if self.publishers {
+            // Hosts often take longer than this, so only their confirmations protect a kill.
+            config.drain = Duration::from_millis(100);
+            config.min_uptime = Duration::ZERO;
         }
         config
     }

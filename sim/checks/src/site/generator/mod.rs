@@ -9,6 +9,7 @@
 //! | [`ending`] | the repairs and the removal of everything, once all faults are healed |
 //! | [`jobs`] | the users of a job scheduler, whose jobs mount the group's volumes |
 //! | [`script`] | a chosen last order, for the tests of predictions |
+//! | [`publishers`] | users of the cluster network and of domains |
 //! | [`vault`], [`teams`] | the users of a place for backups, and two teams |
 
 mod aim;
@@ -17,18 +18,18 @@ mod ending;
 pub(crate) mod features;
 pub(crate) mod group;
 pub(crate) mod jobs;
+pub(crate) mod publishers;
 pub(crate) mod script;
 pub(crate) mod teams;
 pub(crate) mod vault;
 
 use super::driver::overview::overview;
 use super::{Context, LOOK_EVERY, Site, Stage, Wake, services};
-use crate::network::pick;
 use crate::operator::model::{BackupOrder, Operator, Order, Overview, Workload};
 use features::Features;
 use script::{Script, Scripted};
 use std::time::Duration;
-use tepui_apps::Services;
+use tepui_apps::{PathId, Services};
 use tepui_core::access::HostId;
 use tepui_core::rng::Rng;
 use tepui_sim::replicated::Intervention;
@@ -36,11 +37,20 @@ use tepui_sim::replicated::Intervention;
 /// If no leader has refused a clone's registration within this time, the clone is removed.
 const REFUSED_WITHIN: Duration = Duration::from_secs(2);
 
+pub(crate) fn pick<T: Clone>(rng: &mut Rng, items: &[T]) -> T {
+    items[rng.below(items.len() as u64) as usize].clone()
+}
+
+pub(crate) fn path(text: &str) -> PathId {
+    PathId::parse(text).expect("users write valid ids")
+}
+
 #[derive(Debug)]
 pub(crate) struct Generator {
     pub operator: Operator,
     pub vault: Option<vault::Vault>,
     pub teams: Option<teams::Teams>,
+    pub publishers: Option<publishers::Publishers>,
     pub ending: ending::Ending,
     scripted: Option<Scripted>,
     /// A cloned host whose registration a leader is expected to refuse, and when it has booted.
@@ -76,6 +86,7 @@ impl Generator {
             operator: operator.with_step(features.steps),
             vault: features.place.then(|| vault::Vault::new(rng.fork("vault"))),
             teams: features.teams.then(|| teams::Teams::new(rng.fork("teams"))),
+            publishers: (features.publishers).then(|| publishers::Publishers::new(rng.clone())),
             ending: ending::Ending::default(),
             scripted: script.map(Scripted::new),
             new_clone: None,
@@ -90,6 +101,13 @@ impl Site {
         self.wake_after(cx, LOOK_EVERY, Wake::Look);
         if self.features.has_operator() {
             self.wake_after(cx, self.features.every, Wake::Order);
+        }
+        if let Some(acme) = &mut self.acme {
+            acme.on_wake(cx);
+        }
+        if self.features.publishers {
+            cx.probe("site.publishers-chosen");
+            self.publish(cx);
         }
         if self.features.apps && self.features.named_volumes {
             cx.probe("site.apps-beside-the-group");

@@ -1,9 +1,9 @@
 //! Drives the shipped ACME client against a CA that never fails. The greedy team's domains point to
 //! a server that never answers.
 
-use crate::network::ca::{Session, World};
 use crate::site::Context;
 use crate::site::driver::watched;
+use crate::site::hosts::ca::{Session, World};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tepui_acme::{

@@ -1,5 +1,6 @@
-//! What really is on the hosts, whatever the scheduler reports. The model judges nothing but the
-//! calls that no agent could execute: it reports [`Fact`]s to the checks.
+//! What really is on the hosts, whatever the scheduler reports. The model reports [`Fact`]s to
+//! the checks. It judges only the calls that no agent could execute, and the calls of the shipped
+//! machines that it runs.
 //!
 //! | module | contents |
 //! |---|---|
@@ -7,21 +8,29 @@
 //! | [`rows`], [`processes`] | the contents of volumes, and the processes that write them |
 //! | [`calls`] | the calls of the scheduler's `AgentJobs`, and how long they take |
 //! | [`transfers`], [`backups`], [`place`] | the agents' work on volumes, and its faults |
-//! | [`balancer`], [`certificates`] | a load balancer, and a CA |
+//! | [`network`], [`machines`] | the hosts' part in the cluster network |
+//! | [`balancer`] | a load balancer |
+//! | [`ca`], [`acme`], [`certificates`] | CAs, and the ACME client with and without their faults |
 
+mod acme;
 mod backups;
 mod balancer;
+pub(crate) mod ca;
 mod calls;
 mod certificates;
+pub(crate) mod machines;
+mod network;
 mod place;
 mod processes;
 pub(crate) mod rows;
 mod transfers;
 mod weather;
 
+pub(crate) use acme::{ACME_TOKEN, AcmeDriver};
 pub(crate) use backups::{FOREIGN_BACKUP, HANGS};
 pub(crate) use calls::CALL_TOKEN;
 pub(crate) use certificates::Certificates;
+pub(crate) use network::Network;
 pub(crate) use place::Snapshot;
 pub(crate) use processes::{Running, has_processes};
 pub(crate) use transfers::Trouble;
@@ -30,6 +39,7 @@ use super::Context;
 use super::driver::requests::{agent_id, intervention};
 use crate::operator::model::Order;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_apps::{
@@ -42,8 +52,8 @@ use tepui_core::procedure::ProcedureId;
 use tepui_core::resources::{Resource, Resources};
 use tepui_core::rng::Rng;
 use tepui_core::time::Wall;
+use tepui_network::View;
 use tepui_sim::replicated::{Intervention, Process};
-use tepui_sim_workloads::network::NetworkHosts;
 
 /// The invariant of the calls to agents.
 pub(crate) const CALLS: &str = "site.agents-get-the-right-calls";
@@ -59,6 +69,14 @@ pub(crate) enum Fact {
     Signalled(TaskId),
     /// A process has ended with this status, and has written its last rows.
     Ended(Process, Option<i32>),
+    /// The process with this address on the cluster network has passed a check.
+    Passed(TaskId, Ipv4Addr),
+    /// A host has applied an update of the cluster network, and now has this view.
+    Updated {
+        host: String,
+        view: Box<View>,
+        sent: Arc<machines::Snapshot>,
+    },
     /// A call has ended, with this kind of error if it has failed.
     Answered(Box<AgentCall>, Option<AgentErrorKind>),
     /// A transfer needs the volume with this key for itself, but a process uses it.
@@ -102,7 +120,7 @@ pub(crate) struct Hosts {
     pub missing: BTreeMap<String, String>,
     pub backups: backups::Backups,
     pub place: place::Place,
-    pub network: NetworkHosts,
+    pub network: Network,
     pub balancer: balancer::Balancer,
     /// The facts that the checks have not seen yet.
     pub facts: Vec<Fact>,
@@ -151,7 +169,7 @@ fn not_ready(why: &str) -> AgentError {
 }
 
 impl Hosts {
-    pub fn new(faults: Faults, rng: Rng) -> Hosts {
+    pub fn new(faults: Faults, network: Network, rng: Rng) -> Hosts {
         Hosts {
             weather: weather::Weather::default(),
             rows: rows::Rows::default(),
@@ -159,7 +177,7 @@ impl Hosts {
             missing: BTreeMap::new(),
             backups: backups::Backups::default(),
             place: place::Place::default(),
-            network: NetworkHosts::default(),
+            network,
             balancer: balancer::Balancer::default(),
             facts: Vec::new(),
             faults,
@@ -180,6 +198,9 @@ impl Hosts {
                 let has_master = cx.node(&format!("master-{number}")).is_some();
                 self.join(cx, &name, has_master.then_some(MasterId(number)));
             }
+        }
+        if let Network::Machines(machines) = &mut self.network {
+            machines.begin(cx, &mut self.facts);
         }
     }
 

@@ -24,7 +24,7 @@ pub(crate) struct Running {
     /// Whether it fails, because the disk of one of its volumes is not mounted.
     pub lacks_data: bool,
     /// From when on it passes health checks.
-    healthy_at: Duration,
+    pub healthy_at: Duration,
     is_signalled: bool,
     /// The keys of its volumes.
     uses: Vec<(String, Usage)>,

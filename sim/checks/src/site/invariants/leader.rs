@@ -6,7 +6,7 @@ use crate::site::driver::Sent;
 use crate::site::driver::view::has_group_key;
 use crate::site::driver::watched::Watched;
 use crate::site::hosts::volume_id;
-use crate::site::{Context, Site, Stage};
+use crate::site::{Context, LOOK_EVERY, Site, Stage};
 use tepui_apps::{Answer, Effect, Error, Plan, Receipt, Reply, Services};
 use tepui_workload::RequestKey;
 
@@ -126,6 +126,9 @@ impl Check for Leader {
         let features = &site.features;
         let one_in = if features.apps && !features.named_volumes {
             6
+        } else if features.publishers {
+            // About once in four requests.
+            (4 * features.every.as_millis()).div_ceil(LOOK_EVERY.as_millis()) as u64
         } else {
             32
         };

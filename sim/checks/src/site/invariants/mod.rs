@@ -7,6 +7,8 @@ mod deadlines;
 mod expiries;
 pub(crate) mod group;
 mod leader;
+mod network;
+pub(crate) mod orders;
 mod steps;
 mod teams;
 mod vault;
@@ -18,6 +20,7 @@ use super::{Context, Site, enforce};
 use crate::operator::model::{Order, Verdict};
 use std::fmt::Debug;
 use tepui_apps::{Answer, Event};
+use tepui_core::message::scheduler::Call;
 use tepui_sim::replicated::ClusterEvent;
 
 /// Some invariants, with what they must remember.
@@ -51,6 +54,11 @@ pub(crate) trait Check: Debug {
 
     /// The newest leader has handled an input, which happens very often.
     fn on_step(&mut self, site: &mut Site, cx: &mut Context<'_>) -> Verdict {
+        Ok(())
+    }
+
+    /// The newest leader has sent a call to the master.
+    fn on_call(&mut self, site: &mut Site, cx: &mut Context<'_>, call: &Call) -> Verdict {
         Ok(())
     }
 
@@ -111,6 +119,15 @@ impl Checks {
         }
         if features.teams {
             all.push(Box::new(teams::Shares::default()));
+        }
+        if features.publishers || features.routing || features.teams {
+            all.push(Box::new(network::Routes::default()));
+        }
+        if features.machines {
+            all.push(Box::new(network::Views::default()));
+        }
+        if features.publishers {
+            all.push(Box::new(network::Convergence));
         }
         if features.has_operator() {
             all.push(Box::new(leader::Leftovers));

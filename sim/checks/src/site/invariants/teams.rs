@@ -5,9 +5,8 @@
 
 use super::Check;
 use crate::operator::model::Verdict;
-use crate::site::generator::teams::definitions::{
-    BACKUP_EVERY, DATABASE, SMALL_MILLICPUS, WEB, path,
-};
+use crate::site::generator::path;
+use crate::site::generator::teams::definitions::{BACKUP_EVERY, DATABASE, SMALL_MILLICPUS, WEB};
 use crate::site::generator::teams::{THIEF, is_complete};
 use crate::site::{Context, Site, services};
 use std::collections::BTreeMap;

@@ -1,11 +1,11 @@
 //! The apps of both teams.
 
-use crate::network::pick;
 use crate::site::generator::apps::give_volume;
+use crate::site::generator::{path, pick};
 use crate::site::hosts::HANGS;
 use std::time::Duration;
 use tepui_apps::{
-    App, BackupPolicy, Listener, PathId, Publication, Site, TargetPort, Tls, UpgradeStrategy,
+    App, BackupPolicy, Listener, Publication, Site, TargetPort, Tls, UpgradeStrategy,
 };
 use tepui_core::resources::Scalar;
 use tepui_core::rng::Rng;
@@ -14,10 +14,6 @@ pub const WEB: &str = "/bank/web";
 pub const DATABASE: &str = "/bank/db";
 pub const BACKUP_EVERY: Duration = Duration::from_secs(20);
 pub const SMALL_MILLICPUS: i64 = 250;
-
-pub fn path(id: &str) -> PathId {
-    PathId::parse(id).expect("the ids of the teams are valid")
-}
 
 fn app(id: &str, instances: u32, millicpus: i64) -> App {
     let mut app = App::new(path(id));

@@ -4,11 +4,11 @@
 pub(crate) mod definitions;
 pub(crate) mod queue;
 
-use crate::network::pick;
 use crate::site::Context;
 use crate::site::driver::Driver;
 use crate::site::driver::requests::{forced, put};
-use definitions::{WEB, path};
+use crate::site::generator::{path, pick};
+use definitions::WEB;
 use std::collections::VecDeque;
 use std::time::Duration;
 use tepui_apps::{App, Change, Intent, Request, Selection, Services};

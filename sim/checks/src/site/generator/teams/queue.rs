@@ -1,6 +1,6 @@
 //! The greedy team's submissions. From their first seconds on, one of them always waits.
 
-use crate::network::pick;
+use crate::site::generator::pick;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,12 +1,25 @@
 //! The invariants about certificates, as `runtime/docs/reference/acme.md` promises them. They watch
-//! the ACME client's calls, and never its state.
+//! the ACME client's calls, and never its state. Its driver calls them, because each call must be
+//! judged just before the CA executes it.
+//!
+//! | invariant | checked |
+//! |---|---|
+//! | `orders-are-checked` | at each order: the domain is published, and has passed the self-check |
+//! | `orders-are-needed` | at each order: the domain has no certificate, or that is due |
+//! | `orders-back-off` | at each order or self-check after a failure, and each urgent renewal |
+//! | `retry-after-is-respected` | at each request to the CA |
+//! | `orders-complete` | when an order ends: only a failure that lasts keeps it from its secret |
+//! | `order-failures-are-reported` | when an order fails, and while a self-check does |
+//! | `orders-are-bounded` | all the time: their number and their duration |
+//! | `orders-are-timely` | every second: orders, retries and renewals start by their deadline |
+//! | `accounts-are-kept` | when ACME is enabled: the account and the settings are kept or stored |
 
 mod deadlines;
 mod self_checks;
 mod windows;
 
-use super::Context;
-use super::ca::{Issued, LINK_LOCAL, Session, World, after_percent};
+use crate::site::hosts::ca::{Issued, LINK_LOCAL, Session, World, after_percent};
+use crate::site::{Context, services};
 use deadlines::{ORDER_TAKES_MAX, Waits};
 use self_checks::SelfChecks;
 use std::collections::{BTreeMap, BTreeSet};
@@ -108,7 +121,7 @@ impl Run {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Promises {
+pub(crate) struct Promises {
     /// The stored settings, and the domains that they apply to.
     acme: Option<Acme>,
     directory: Option<String>,
@@ -298,9 +311,8 @@ impl Promises {
                 }
                 let history = self.histories.entry(domain.clone()).or_default();
                 if *step == OrderStep::Started {
-                    let is_published = cx
-                        .leader()
-                        .is_some_and(|one| published(one).contains(domain));
+                    let is_published =
+                        services(cx).is_some_and(|one| published(one).contains(domain));
                     run.started = is_published.then_some(now);
                     let wait = doubled(FIRST_WAIT, history.starts, WAIT_MAX);
                     history.waits_until = history.waits_until.max(now + wait);
@@ -528,7 +540,7 @@ impl Promises {
 }
 
 /// The domains without a valid and recorded certificate of the current CA.
-pub(super) fn uncertified(leader: &Services, world: &World, now: Wall) -> Vec<String> {
+pub(crate) fn uncertified(leader: &Services, world: &World, now: Wall) -> Vec<String> {
     let is_certified = |domain: &String| {
         let record = leader.certificate_orders().get(domain);
         world.secrets.get(domain).is_some_and(|issued| {

@@ -2,7 +2,7 @@
 
 use super::Host;
 use super::faults::Fault;
-use crate::network::Context;
+use crate::site::Context;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::time::Duration;

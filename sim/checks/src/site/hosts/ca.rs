@@ -1,7 +1,7 @@
 //! What is around the ACME client: CAs that fail and limit their clients, DNS records, the load
 //! balancers' answers to challenges, and the masters' secrets.
 
-use super::requests::pick;
+use crate::site::generator::pick;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::ops::Range;
@@ -22,7 +22,7 @@ const BALANCER_V6: IpAddr = IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 
 const STRANGER: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 99));
 const STRANGER_V6: IpAddr = IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 99));
 const UNROUTED: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 1));
-pub(super) const LINK_LOCAL: [IpAddr; 2] = [
+pub(crate) const LINK_LOCAL: [IpAddr; 2] = [
     IpAddr::V4(Ipv4Addr::new(169, 254, 0, 1)),
     IpAddr::V6(Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1)),
 ];
@@ -105,7 +105,7 @@ pub(crate) struct World {
 }
 
 /// The time at which this part of a lifetime has passed.
-pub(super) fn after_percent(validity: Validity, percent: f64) -> Wall {
+pub(crate) fn after_percent(validity: Validity, percent: f64) -> Wall {
     let lifetime = (validity.until.0 - validity.from.0) as f64;
     Wall(validity.from.0 + (lifetime * percent / 100.0) as i64)
 }

@@ -1,15 +1,38 @@
 //! A poll's way to the scheduler and back, over a slow and lossy connection.
 
 use super::Host;
-use crate::network::Context;
-use crate::network::checks::Snapshot;
+use crate::site::driver::watched::Call;
+use crate::site::{Context, services};
+use std::sync::Arc;
 use std::time::Duration;
-use tepui_apps::{Request, RoutingRequest};
+use tepui_apps::{App, PathId, Request, RoutingRequest, Services};
 use tepui_core::model::HostRef;
 use tepui_network::host::{PollerInput, RESPONSE_TIMEOUT};
-use tepui_network::{HeldPoll, Poll, Update};
+use tepui_network::{HeldPoll, Poll, Subnet, Update, Version, View};
 
 const RESPONSE_TAKES_MAX: Duration = Duration::from_millis(800);
+
+/// The leader's view and definitions when it sent an update.
+#[derive(Debug)]
+pub(crate) struct Snapshot {
+    pub view: View,
+    pub version: Version,
+    /// The subnet of the host that has polled.
+    pub subnet: Option<Subnet>,
+    pub apps: Vec<Arc<App>>,
+}
+
+impl Snapshot {
+    fn of(leader: &Services, update: &Update) -> Snapshot {
+        let views = leader.apps(&PathId::root()).into_iter();
+        Snapshot {
+            view: leader.network().clone(),
+            version: update.version,
+            subnet: update.subnet,
+            apps: views.map(|one| Arc::clone(&one.definition.app)).collect(),
+        }
+    }
+}
 
 #[derive(Debug)]
 enum Phase {
@@ -18,7 +41,7 @@ enum Phase {
     /// The leader holds the poll until the view changes.
     Held,
     /// The response is on its way. The snapshot is the leader's state when it responded.
-    Receiving(Update, Box<Snapshot>),
+    Receiving(Update, Arc<Snapshot>),
     Refused,
     Lost,
 }
@@ -51,7 +74,7 @@ impl Connection {
 
     /// `None` if the poll's leader no longer leads.
     fn update(&self, cx: &Context<'_>) -> Option<Update> {
-        let leader = cx.leader().filter(|_| cx.term() == Some(self.term))?;
+        let leader = services(cx).filter(|_| cx.term() == Some(self.term))?;
         Some(leader.network_update(&self.host, self.held.applied))
     }
 }
@@ -76,7 +99,7 @@ impl Host {
         };
         if self.is_connected {
             let request = Request::Routing(RoutingRequest::Poll { host, poll });
-            let id = cx.request_in(connection.term, request);
+            let id = cx.request_in(connection.term, Call::of(request));
             connection.enter(Phase::Requesting(id), cx.now() + RESPONSE_TIMEOUT);
         }
         self.agent.connection = Some(connection);
@@ -104,7 +127,7 @@ impl Host {
         let Some(connection) = connection.filter(|one| matches!(one.phase, Phase::Held)) else {
             return;
         };
-        let Some((update, leader)) = connection.update(cx).zip(cx.leader()) else {
+        let Some((update, leader)) = connection.update(cx).zip(services(cx)) else {
             return connection.enter(Phase::Refused, now);
         };
         let ends = connection.sent + connection.held.delay(&update).unwrap_or_default();
@@ -115,7 +138,7 @@ impl Host {
             connection.enter(Phase::Lost, connection.sent + RESPONSE_TIMEOUT);
         } else {
             let takes = self.rng.between(Duration::ZERO, RESPONSE_TAKES_MAX);
-            let snapshot = Box::new(Snapshot::of(leader, &update));
+            let snapshot = Arc::new(Snapshot::of(leader, &update));
             connection.enter(Phase::Receiving(update, snapshot), now + takes);
         }
     }

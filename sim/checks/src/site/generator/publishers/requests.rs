@@ -1,34 +1,34 @@
 //! Draws the definitions and requests of users whose apps are on the cluster network.
 
-use super::checks::GROUPS;
-use std::sync::Arc;
+use crate::site::driver::requests::{forced, put};
+use crate::site::generator::features::Features;
+use crate::site::generator::{path, pick};
 use std::time::Duration;
 use tepui_apps::{
-    Acme, App, AppChange, Change, Intent, Listener, Mode, PathId, Publication, ReadinessCheck,
-    Request, Routing, RoutingRequest, Selection, Services, Site, TargetPort, Tls,
-    UnreachableStrategy, UpgradeStrategy,
+    Acme, App, AppChange, Change, Listener, PathId, Publication, ReadinessCheck, Request, Routing,
+    RoutingRequest, Selection, Services, Site, TargetPort, Tls, UnreachableStrategy,
+    UpgradeStrategy,
 };
 use tepui_core::rng::Rng;
 use tepui_network::{Settings, Tunnel};
 use tepui_workload::{Network, Port};
 
-/// In [`settings`], the first two apps try the same virtual address first.
+/// With three hosts, the first two apps try the same virtual address first.
 const IDS: [&str; 5] = ["/shop/web", "/blog/cart", "/shop/db", "/blog/db", "/tool"];
+/// The groups that apps allow, and from which connections are tried.
+pub(crate) const GROUPS: [&str; 3] = ["/", "/shop", "/blog"];
 const WITH_IDENTITY: &str = "/shop/db";
 const DOMAINS: [&str; 2] = ["shop.example", "blog.example"];
 
-pub(crate) fn pick<T: Clone>(rng: &mut Rng, items: &[T]) -> T {
-    items[rng.below(items.len() as u64) as usize].clone()
-}
-
-fn path(text: &str) -> PathId {
-    PathId::parse(text).expect("users write valid ids")
-}
-
-/// A network for three hosts.
-fn settings(rng: &mut Rng) -> Settings {
+/// The smallest network for up to six hosts.
+fn settings(hosts: usize, rng: &mut Rng) -> Settings {
+    let subnet = if hosts <= 3 {
+        "10.9.0.0/22"
+    } else {
+        "10.9.0.0/21"
+    };
     Settings {
-        subnet: "10.9.0.0/22".parse().expect("it is a subnet"),
+        subnet: subnet.parse().expect("it is a subnet"),
         mtu: pick(rng, &[1_280, 1_370]),
         ..Settings::new(pick(rng, &[Tunnel::Vxlan, Tunnel::WireGuard]))
     }
@@ -124,36 +124,30 @@ fn rebuilt(mut app: App, has_network: bool, rng: &mut Rng) -> App {
     app
 }
 
-fn forced(change: Change) -> Request {
-    Request::apply(Intent::of(change, true))
+fn deploy(app: App) -> Request {
+    forced(put(app))
 }
 
-fn put(app: App) -> Request {
-    forced(Change::Apps {
-        apps: vec![(app.id.clone(), AppChange::Replace(Arc::new(app)))],
-        mode: Mode::Put,
-    })
-}
-
-/// The request that enables the network, or that publishes this many further domains, if that is
+/// The request that enables the network, or that publishes the further domains, if that is
 /// still to be done.
 pub(super) fn setup(
     leader: &Services,
-    has_network: bool,
-    domains: u32,
+    features: &Features,
+    hosts: usize,
     rng: &mut Rng,
 ) -> Option<Request> {
+    let has_network = features.machines;
     if has_network && leader.network().settings().is_none() {
         return Some(Request::Routing(RoutingRequest::SetNetwork(Some(
-            settings(rng),
+            settings(hosts, rng),
         ))));
     }
     let id = path("/sites");
-    if domains == 0 || leader.app(&id).is_some() {
+    if features.domains == 0 || leader.app(&id).is_some() {
         return None;
     }
     let mut app = rebuilt(first(&id), has_network, rng);
-    for number in 0..domains {
+    for number in 0..features.domains {
         let site = Site {
             domain: format!("site-{number}.example"),
             tls: Tls::Automatic,
@@ -164,26 +158,26 @@ pub(super) fn setup(
             target: TargetPort::First,
         });
     }
-    Some(put(app))
+    Some(deploy(app))
 }
 
 /// A random request. `None` if the chosen kind has nothing to act on.
-pub(super) fn draw(leader: &Services, rng: &mut Rng) -> Option<Request> {
+pub(super) fn draw(leader: &Services, hosts: usize, rng: &mut Rng) -> Option<Request> {
     let has_network = leader.network().settings().is_some();
     let id = path(pick(rng, &IDS));
     let Some(view) = leader.app(&id) else {
-        return Some(put(rebuilt(first(&id), has_network, rng)));
+        return Some(deploy(rebuilt(first(&id), has_network, rng)));
     };
     let mut app = App::clone(&view.definition.app);
     Some(match rng.below(14) {
-        0..=2 => put(rebuilt(app, has_network, rng)),
+        0..=2 => deploy(rebuilt(app, has_network, rng)),
         3..=7 => {
             app.routing = draw_routing(rng, app.network.is_cluster());
-            put(app)
+            deploy(app)
         }
         8 => {
             app.instances = rng.below(4) as u32;
-            put(app)
+            deploy(app)
         }
         9 => Request::Kill {
             tasks: Selection::Tasks(vec![view.tasks.keys().next()?.clone()]),
@@ -195,9 +189,9 @@ pub(super) fn draw(leader: &Services, rng: &mut Rng) -> Option<Request> {
             forced(Change::Rollback(open.deployment.id.clone()))
         }
         _ if !has_network => return None,
-        12 => Request::Routing(RoutingRequest::SetNetwork(Some(settings(rng)))),
+        12 => Request::Routing(RoutingRequest::SetNetwork(Some(settings(hosts, rng)))),
         _ => {
-            let subnets = Vec::from_iter(settings(rng).host_subnets());
+            let subnets = Vec::from_iter(settings(hosts, rng).host_subnets());
             Request::Routing(RoutingRequest::ForgetHost(pick(rng, &subnets)))
         }
     })

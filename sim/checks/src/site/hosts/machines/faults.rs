@@ -1,10 +1,9 @@
-//! Failing programs, other programs that change the kernel, and operators who disable the network.
+//! Failing programs, and other programs that change the kernel.
 
 use super::Host;
-use crate::network::Context;
+use crate::site::Context;
 use std::ops::Range;
 use std::time::Duration;
-use tepui_apps::{Change, Intent, PathId, Request, RoutingRequest};
 use tepui_core::rng::Rng;
 
 const FAULT_LASTS_MAX: Duration = Duration::from_secs(20);
@@ -159,37 +158,5 @@ impl Host {
         faults.damaged_until = faults.damaged_until.max(now + within);
         faults.sound_from = faults.sound_from.max(now + within);
         faults.writable_from = faults.writable_from.max(now + within);
-    }
-}
-
-/// A period in which the operator deletes all apps, and disables the network.
-#[derive(Debug)]
-pub(in crate::network) struct Outage(Range<Duration>);
-
-impl Outage {
-    /// In most runs, the period is empty.
-    pub fn draw(mut rng: Rng) -> Outage {
-        if !rng.chance(1, 3) {
-            return Outage(Duration::ZERO..Duration::ZERO);
-        }
-        let start = rng.between(Duration::from_secs(10), Duration::from_secs(25));
-        Outage(start..start + Duration::from_secs(18))
-    }
-
-    /// Returns whether the period lasts, in which the operator does nothing else.
-    pub fn act(&self, cx: &mut Context<'_>, term: u64) -> bool {
-        if !self.0.contains(&cx.now()) || cx.is_healed() {
-            return false;
-        }
-        let apps = cx.leader().map(|leader| leader.apps(&PathId::root()));
-        for view in apps.unwrap_or_default() {
-            let request = Request::apply(Intent::of(
-                Change::DeleteApp(view.definition.app.id.clone()),
-                true,
-            ));
-            cx.request_in(term, request);
-        }
-        cx.request_in(term, Request::Routing(RoutingRequest::SetNetwork(None)));
-        true
     }
 }

@@ -1,8 +1,8 @@
 //! Compares a host's kernel with the leader's state.
 
 use super::Host;
+use super::Snapshot;
 use super::kernel::Table;
-use crate::network::checks::Snapshot;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::Duration;

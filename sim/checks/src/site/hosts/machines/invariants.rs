@@ -19,12 +19,12 @@
 //! | `launches-wait` | for 10 s, or 1 s after a refusal, and a sound host refuses none |
 //! | `removal-waits-for-containers` | and follows within 3 s once the last one has ended |
 
+use super::Snapshot;
 use super::agent::{Agent, Assignment, Launch};
 use super::faults::Fault;
 use super::kernel::Table;
 use super::{Host, Responsive};
-use crate::network::Context;
-use crate::network::checks::Snapshot;
+use crate::site::{Context, services};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -370,7 +370,7 @@ impl Host {
     fn audit_polls(&mut self, cx: &mut Context<'_>) {
         let now = cx.now();
         let since = self.watch.contact_since;
-        let (Some(poll), Some(leader)) = (&self.watch.poll, cx.leader()) else {
+        let (Some(poll), Some(leader)) = (&self.watch.poll, services(cx)) else {
             if now > since + CONFIRMED_WITHIN {
                 self.violate(cx, "network.hosts-catch-up", "does not poll");
             }

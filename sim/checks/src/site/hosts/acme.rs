@@ -1,9 +1,11 @@
-//! Drives the shipped ACME client beside the scheduler's leader, and plays its operator.
+//! Drives the shipped ACME client against CAs that fail, and plays its operator.
 
-use super::Context;
 use super::ca::{BALANCER, Session, World};
-use super::orders::{Promises, uncertified};
-use super::requests::{draw_acme, pick};
+use crate::site::driver::watched;
+use crate::site::generator::pick;
+use crate::site::generator::publishers::requests::draw_acme;
+use crate::site::invariants::orders::{Promises, uncertified};
+use crate::site::{Context, services};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tepui_acme::{
@@ -16,8 +18,8 @@ use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Failure;
 use tepui_workload::SecretVersions;
 
-/// The token of the wake-ups at which [`Certificates::on_wake`] must be called.
-pub(super) const ACME_TOKEN: u64 = 2;
+/// The token of the wake-ups at which [`AcmeDriver::on_wake`] must be called.
+pub(crate) const ACME_TOKEN: u64 = u64::MAX - 2;
 
 const TICK: Duration = Duration::from_secs(1);
 const CALL_TAKES_MAX: Duration = Duration::from_millis(300);
@@ -43,7 +45,7 @@ struct OpenCall {
 }
 
 #[derive(Debug)]
-pub(super) struct Certificates {
+pub(crate) struct AcmeDriver {
     rng: Rng,
     world: World,
     promises: Promises,
@@ -68,9 +70,9 @@ pub(super) struct Certificates {
     retrying: Option<(u64, String)>,
 }
 
-impl Certificates {
-    pub fn new(mut rng: Rng) -> Certificates {
-        Certificates {
+impl AcmeDriver {
+    pub fn new(mut rng: Rng) -> AcmeDriver {
+        AcmeDriver {
             world: World::new(rng.fork("world")),
             wanted: draw_acme(&mut rng),
             rng,
@@ -233,7 +235,7 @@ impl Certificates {
     }
 
     fn execute(&mut self, cx: &mut Context<'_>, job: &Job) {
-        let leader = cx.leader().expect("only a leader has a client");
+        let leader = services(cx).expect("only a leader has a client");
         let now = cx.leader_now().expect("only a leader has a client");
         let open = self.calls.get_mut(job).expect("the call is due");
         let is_free = cx.is_subscribed() && cx.now() >= self.last_request + REQUESTS_APART;
@@ -301,11 +303,11 @@ impl Certificates {
     fn send(&mut self, cx: &mut Context<'_>, request: Request) -> u64 {
         self.last_request = cx.now();
         let term = cx.term().expect("requests are for a leader");
-        cx.request_in(term, request)
+        cx.request_in(term, watched::Call::of(request))
     }
 
     fn tick(&mut self, cx: &mut Context<'_>) {
-        let Some(leader) = cx.leader() else { return };
+        let Some(leader) = services(cx) else { return };
         if cx.is_stored() {
             self.promises.observe(leader, &mut self.world);
         }
@@ -461,7 +463,7 @@ impl Certificates {
         if self.enrolling.is_some() {
             return;
         }
-        let is_enabled = cx.leader().is_some_and(|leader| leader.acme().is_some());
+        let is_enabled = services(cx).is_some_and(|leader| leader.acme().is_some());
         let names_directory = !is_enabled || self.rng.chance(2, 3);
         let mut draw = |text| {
             pick(

@@ -2,8 +2,8 @@
 
 use super::self_checks::{has_error, pause};
 use super::{CLOCK_ERROR_MAX, Promises, later};
-use crate::network::Context;
-use crate::network::ca::World;
+use crate::site::Context;
+use crate::site::hosts::ca::World;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tepui_acme::Job;

@@ -1,8 +1,8 @@
 //! Follows the CA's renewal information, and derives when each certificate must be renewed.
 
 use super::{CLOCK_ERROR_MAX, Promises, RENEWAL, RENEWAL_MAX, WAIT_MAX, later};
-use crate::network::Context;
-use crate::network::ca::{Issued, after_percent};
+use crate::site::Context;
+use crate::site::hosts::ca::{Issued, after_percent};
 use std::time::Duration;
 use tepui_acme::{Call, Error, Job, Renewal};
 use tepui_core::time::{Wall, doubled};

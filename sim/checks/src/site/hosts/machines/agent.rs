@@ -3,11 +3,12 @@
 use super::connection::Connection;
 use super::faults::Fault;
 use super::invariants::launch_timeout;
-use super::{Container, Host, time};
-use crate::network::Context;
-use crate::network::checks::{Checks, Snapshot};
+use super::{Container, Host, Snapshot, time};
+use crate::site::hosts::Fact;
+use crate::site::{Context, services};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::ids::TaskId;
 use tepui_network::host::{
@@ -37,7 +38,7 @@ impl Assignment {
     pub fn current(cx: &Context<'_>) -> Option<Assignment> {
         Some(Assignment {
             term: cx.term()?,
-            has_network: cx.leader()?.host_services().has_network,
+            has_network: services(cx)?.host_services().has_network,
         })
     }
 }
@@ -81,7 +82,7 @@ pub(super) struct Agent {
     pub assignment: Option<Assignment>,
     pub connection: Option<Connection>,
     /// The leader's state at the latest response.
-    pub received: Option<Box<Snapshot>>,
+    pub received: Option<Arc<Snapshot>>,
     /// What the name server has received, and its version.
     pub names: View,
     pub version: Option<Version>,
@@ -96,7 +97,7 @@ pub(super) struct Agent {
 }
 
 impl Host {
-    pub(super) fn work(&mut self, cx: &mut Context<'_>, checks: &Checks) {
+    pub(super) fn work(&mut self, cx: &mut Context<'_>, facts: &mut Vec<Fact>) {
         if self.starts.is_none() {
             return self.agent.jobs.clear();
         }
@@ -126,7 +127,7 @@ impl Host {
             let Some(job) = self.agent.jobs.pop_front() else {
                 return self.continue_launches(cx);
             };
-            self.start(cx, job, checks);
+            self.start(cx, job, facts);
         }
     }
 
@@ -166,7 +167,7 @@ impl Host {
         }
     }
 
-    fn start(&mut self, cx: &mut Context<'_>, job: Job, checks: &Checks) {
+    fn start(&mut self, cx: &mut Context<'_>, job: Job, facts: &mut Vec<Fact>) {
         let agent = &mut self.agent;
         match job {
             Job::Check => self.maintain(cx),
@@ -188,7 +189,11 @@ impl Host {
                     update.apply_to(&mut agent.names);
                     agent.version = Some(update.version);
                     let expected = agent.received.as_ref().expect("it came with the update");
-                    checks.on_update(cx, &self.name, &agent.names, expected);
+                    facts.push(Fact::Updated {
+                        host: self.name.clone(),
+                        view: Box::new(agent.names.clone()),
+                        sent: Arc::clone(expected),
+                    });
                     self.watch.on_view(&agent.names);
                 }
             }

@@ -10,10 +10,10 @@ mod faults;
 mod invariants;
 mod kernel;
 
-pub(super) use faults::Outage;
+pub(crate) use connection::Snapshot;
 
-use super::Context;
-use super::checks::Checks;
+use super::Fact;
+use crate::site::Context;
 use agent::{Agent, Assignment, ContainerId, Job};
 use faults::Faults;
 use invariants::Watch;
@@ -21,14 +21,12 @@ use kernel::Kernel;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::Duration;
+use tepui_apps::Event;
 use tepui_core::rng::Rng;
 use tepui_network::host::{Size, TICK, Time};
 use tepui_network::{Endpoint, Join, Segments, Subnet, View};
 use tepui_sim::replicated::Process;
-use tepui_sim_workloads::network::join_of;
-
-/// The token of the wake-ups at which [`wake_hosts`] must be called.
-pub(super) const HOSTS_TOKEN: u64 = 1;
+use tepui_sim_workloads::network::{Addresses, POLL_TOKEN, join_of};
 
 /// How often faults are drawn, and deadlines are checked.
 const AUDIT_INTERVAL: Duration = Duration::from_secs(1);
@@ -43,7 +41,7 @@ struct Container {
 }
 
 #[derive(Debug)]
-pub(super) struct Host {
+pub(crate) struct Host {
     pub name: String,
     number: u64,
     has_certificate: bool,
@@ -68,30 +66,101 @@ fn time(cx: &Context<'_>) -> Time {
     Time::ZERO + cx.now()
 }
 
-/// Does all work that is due, and plans the next wake-up. Call this once at the start of a run.
-pub(super) fn wake_hosts(cx: &mut Context<'_>, hosts: &mut [Host], checks: &Checks) {
-    let now = cx.now();
-    for index in 0..hosts.len() {
-        hosts[index].follow_restarts(cx);
-        if now >= hosts[index].tick_at {
-            let peers = hosts.iter().filter(|peer| hosts[index].reaches(cx, peer));
-            let mut responsive = Responsive::new();
-            for peer in peers {
-                let ends = [&hosts[index], peer];
-                let drops_large = ends.iter().any(|one| now < one.faults.drops_large_until);
-                let largest = if drops_large { Size::Small } else { Size::Full };
-                responsive.extend(peer.subnet().map(|subnet| (subnet, largest)));
-            }
-            hosts[index].tick(cx, &responsive);
+/// All hosts, and the addresses of their containers.
+#[derive(Debug)]
+pub(crate) struct Machines {
+    pub hosts: Vec<Host>,
+    pub addresses: Addresses,
+    have_certificates: bool,
+    rng: Rng,
+}
+
+impl Machines {
+    pub fn new(rng: &mut Rng) -> Machines {
+        Machines {
+            hosts: Vec::new(),
+            have_certificates: rng.chance(1, 2),
+            addresses: Addresses::new(rng.chance(1, 3)),
+            rng: rng.clone(),
         }
-        hosts[index].work(cx, checks);
     }
-    let next = hosts.iter().map(Host::next_wake).min();
-    cx.wake_after(next.expect("there are hosts") - now, HOSTS_TOKEN);
+
+    /// Adds the scenario's hosts.
+    pub fn begin(&mut self, cx: &mut Context<'_>, facts: &mut Vec<Fact>) {
+        for number in 1..=cx.agents().count() as u64 {
+            let host = Host::new(number, self.have_certificates, &self.rng);
+            self.hosts.push(host);
+        }
+        self.wake(cx, facts);
+    }
+
+    /// Does all work that is due, and plans the next wake-up, which has the [`POLL_TOKEN`].
+    pub fn wake(&mut self, cx: &mut Context<'_>, facts: &mut Vec<Fact>) {
+        let now = cx.now();
+        let hosts = &mut self.hosts;
+        for index in 0..hosts.len() {
+            hosts[index].follow_restarts(cx);
+            if now >= hosts[index].tick_at {
+                let peers = hosts.iter().filter(|peer| hosts[index].reaches(cx, peer));
+                let mut responsive = Responsive::new();
+                for peer in peers {
+                    let ends = [&hosts[index], peer];
+                    let drops_large = ends.iter().any(|one| now < one.faults.drops_large_until);
+                    let largest = if drops_large { Size::Small } else { Size::Full };
+                    responsive.extend(peer.subnet().map(|subnet| (subnet, largest)));
+                }
+                hosts[index].tick(cx, &responsive);
+            }
+            hosts[index].work(cx, facts);
+        }
+        let next = hosts.iter().map(Host::next_wake).min();
+        cx.wake_after(next.expect("there are hosts") - now, POLL_TOKEN);
+    }
+
+    pub fn release_polls(&mut self, cx: &mut Context<'_>) {
+        for host in &mut self.hosts {
+            host.release(cx);
+        }
+    }
+
+    pub fn on_event(&mut self, cx: &mut Context<'_>, event: &Event) {
+        match event {
+            Event::NetworkChanged => self.release_polls(cx),
+            _ => self.addresses.on_event(event),
+        }
+    }
+
+    pub fn on_answer(&mut self, cx: &mut Context<'_>, id: u64, is_accepted: bool) {
+        for host in &mut self.hosts {
+            host.on_answer(cx, id, is_accepted);
+        }
+    }
+
+    /// Returns whether the process can run: it has an address, or needs none.
+    pub fn on_process_start(&mut self, cx: &mut Context<'_>, process: &Process) -> bool {
+        if !self.addresses.is_on_network(process) {
+            return true;
+        }
+        let mut hosts = self.hosts.iter_mut();
+        let host = hosts.find(|one| one.name == process.hostname);
+        let host = host.expect("each agent has a host");
+        let Some(address) = self.addresses.assign(cx, process, host.subnet()) else {
+            return false;
+        };
+        host.on_process_start(cx, process, address);
+        true
+    }
+
+    pub fn on_process_end(&mut self, cx: &Context<'_>, process: &Process) {
+        self.addresses.on_process_end(cx, process);
+        for host in &mut self.hosts {
+            host.on_process_end(process);
+        }
+    }
 }
 
 impl Host {
-    pub fn new(number: u64, has_certificate: bool, rng: &Rng) -> Host {
+    fn new(number: u64, has_certificate: bool, rng: &Rng) -> Host {
         let name = format!("agent-{number}");
         let mut rng = rng.fork(&name);
         Host {
@@ -114,7 +183,7 @@ impl Host {
     }
 
     /// The subnet from which new containers get their addresses.
-    pub fn subnet(&self) -> Option<Subnet> {
+    fn subnet(&self) -> Option<Subnet> {
         self.kernel.subnet
     }
 
@@ -125,14 +194,14 @@ impl Host {
 
     /// Lets a process join the network. Its address is already reported, but the process is stopped
     /// if the agent does not admit it.
-    pub fn on_process_start(&mut self, cx: &mut Context<'_>, process: &Process, address: Ipv4Addr) {
+    fn on_process_start(&mut self, cx: &mut Context<'_>, process: &Process, address: Ipv4Addr) {
         self.follow_restarts(cx);
         let join = join_of(process).expect("the launch names the network");
         let id = ContainerId::Task(process.task.task_id.clone());
         self.launch(cx, id, address, join);
     }
 
-    pub fn on_process_end(&mut self, process: &Process) {
+    fn on_process_end(&mut self, process: &Process) {
         if process.hostname == self.name {
             self.end_container(&ContainerId::Task(process.task.task_id.clone()));
         }

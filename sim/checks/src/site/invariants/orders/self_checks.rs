@@ -1,7 +1,7 @@
 //! Checks how many attempts run at once, and the pauses between those of one domain.
 
 use super::{DRIFT_MAX, Promises};
-use crate::network::Context;
+use crate::site::{Context, services};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tepui_acme::Job;
@@ -121,7 +121,7 @@ impl Promises {
     }
 
     pub(super) fn check_room(&self, cx: &mut Context<'_>, domain: &str) {
-        let leader = cx.leader().expect("only a leader has a client");
+        let leader = services(cx).expect("only a leader has a client");
         if self.attempts() > self.places(leader, domain) {
             let found = format!("{domain} starts as one of {} attempts", self.attempts());
             cx.violate("network.orders-are-bounded", found);
