@@ -165,7 +165,7 @@ fn each_field_setting_and_request_is_drawn_or_has_a_reason() {
         "sim/workloads/src/sharing/apps",
     ];
     let apps = Generators::new("apps", &sources);
-    apps.compare_definition("services", "App", &mut missing);
+    apps.compare_definition("apps", "App", &mut missing);
     apps.compare_settings("core/apps/src/config.rs", &mut missing);
 
     let jobs = Generators::new("reference", &["sim/checks/src/jobs/lockstep"]);
@@ -175,8 +175,8 @@ fn each_field_setting_and_request_is_drawn_or_has_a_reason() {
     jobs.compare_requests("core/jobs/src/api/request.rs", "Intent", &mut missing);
 
     let queue = Generators::new("queue", &["sim/workloads/src/sharing/queue"]);
-    queue.compare_definition("queue", "Submission", &mut missing);
-    queue.compare_definition("queue", "Template", &mut missing);
+    queue.compare_definition("jobs/queue", "Submission", &mut missing);
+    queue.compare_definition("jobs/queue", "Template", &mut missing);
     queue.compare_settings("core/jobs/queue/src/api/config.rs", &mut missing);
     let requests = "core/jobs/queue/src/api/request.rs";
     queue.compare_requests(requests, "queue::Request", &mut missing);
