@@ -25,7 +25,7 @@ pub fn add_to(schedulers: Schedulers) -> Schedulers {
         .with_replicated::<Simulated<{ Preset::Place as usize }>>("place")
         .with_replicated::<Simulated<{ Preset::Teams as usize }>>("teams")
         .with_replicated::<site::GreedyQueue>("greedy_queue")
-        .with_replicated::<services::Deployers>("services")
+        .with_replicated::<Simulated<{ Preset::Services as usize }>>("services")
         .with_replicated::<Simulated<{ Preset::Site as usize }>>("site")
         .with_replicated::<site::MountingJobs>("site_jobs")
         .with_replicated::<Simulated<{ Preset::WholeSite as usize }>>("whole_site")

@@ -21,7 +21,6 @@ use tepui_core::access::Rights;
 use tepui_core::scheduler::replicated::{Entries, Replicated, Step};
 use tepui_core::time::Now;
 use tepui_core::wire;
-use tepui_sim::replicated::Context;
 use tepui_workload::{Basis, KeyError, RequestKey};
 
 const EXACT: &str = "plans.effects-are-exact";
@@ -55,33 +54,14 @@ pub(crate) struct Stored<'a> {
     pub entries: &'a Entries,
 }
 
-/// [`check`] for users whose logic is the scheduler itself. Call it before they send `request`.
-pub(crate) fn enforce(cx: &mut Context<'_, Services>, config: &Config, request: &Request) {
-    let (Some(leader), Some(now), Request::Apply { .. }) = (cx.leader(), cx.leader_now(), request)
-    else {
-        return;
-    };
-    let entries = successor::entries(cx);
-    let stored = entries.as_ref().map(|entries| Stored { config, entries });
-    match check(leader, stored, now, request) {
-        Ok(()) => cx.probe("plans.checked"),
-        Err((invariant, found)) => cx.violate(invariant, found),
-    }
-}
-
-/// Checks the intent of `request`, if it has one. `stored` is `None` while writes are pending.
-pub(crate) fn check(
-    leader: &Services,
-    stored: Option<Stored<'_>>,
-    now: Now,
-    request: &Request,
-) -> Verdict {
+/// Checks the intent of `request`, if it has one.
+pub(crate) fn check(leader: &Services, stored: Stored<'_>, now: Now, request: &Request) -> Verdict {
     let Request::Apply { intent, rights, .. } = request else {
         return Ok(());
     };
     let mut before = Trial {
         services: leader.clone(),
-        entries: stored.map(|one| one.entries.clone()).unwrap_or_default(),
+        entries: stored.entries.clone(),
         now,
     };
     // What is due anyway must not count as an effect of the intent.
@@ -125,10 +105,7 @@ pub(crate) fn check(
 
     let receipt = Receipt::of(&applied);
     check_repetition(&mut after, order, plan.basis, &receipt)?;
-    let Some(Stored { config, .. }) = stored else {
-        return Ok(());
-    };
-    let restored = successor::restore(config, now, &after.entries);
+    let restored = successor::restore(stored.config, now, &after.entries);
     after.services = restored.map_err(|found| (KEYS, found))?;
     check_repetition(&mut after, order, plan.basis, &receipt)
 }

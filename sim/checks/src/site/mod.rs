@@ -7,10 +7,10 @@
 //! | [`driver`] | turns orders into requests, sends them, repeats them, and records the answers |
 //! | [`invariants`] | the checks, of which each run has all that apply |
 
-mod driver;
-mod generator;
+pub(crate) mod driver;
+pub(crate) mod generator;
 mod hosts;
-mod invariants;
+pub(crate) mod invariants;
 
 pub use driver::overview::overview;
 pub use generator::apps::{definition, is_broken};
@@ -35,7 +35,7 @@ use tepui_apps::{
     Answer, Config, Event, Output, Probe, ProbeOutcome, ProbeResult, Reply, Request, Response,
     Services,
 };
-use tepui_core::ids::AgentId;
+use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::message::operator::Request as MasterRequest;
 use tepui_core::message::scheduler::Call as MasterCall;
 use tepui_core::model::FrameworkInfo;
@@ -46,7 +46,7 @@ use tepui_core::scheduler::replicated::Failure;
 use tepui_sim::replicated::{ClusterEvent, Cue, Intervention, Process, Users};
 use tepui_sim_workloads::network::{NetworkHosts, POLL_TOKEN};
 
-type Context<'a> = tepui_sim::replicated::Context<'a, Watched>;
+pub(crate) type Context<'a> = tepui_sim::replicated::Context<'a, Watched>;
 
 /// The name that a scenario with named volumes must give the scheduler. Aimed faults and the
 /// users of the job scheduler find it by that name.
@@ -73,6 +73,8 @@ enum Wake {
     Look,
     Order,
     Publish,
+    Deploy,
+    ReportLoad,
     Blow(String, Phase),
     /// The leading master fails, if this operation still runs.
     Failover(String),
@@ -141,7 +143,7 @@ impl Site {
             last_token: 0,
             hosts: Hosts::new(features.faults(), network, rng.fork("hosts")),
             generator: Generator::new(&features, script, &users_rng),
-            driver: Driver::default(),
+            driver: Driver::new(features.deployers.is_some()),
             certificates: features.teams.then(|| Certificates::new(rng.fork("ca"))),
             acme: features.acme.then(|| AcmeDriver::new(rng.fork("ca"))),
             ledger: Ledger::new(features.keep_volumes),
@@ -210,24 +212,34 @@ impl Site {
     }
 
     fn on_probe(&mut self, cx: &mut Context<'_>, term: u64, probe: Probe) {
-        let id = probe.id;
-        let process = self.hosts.processes.get(&id.task_id);
-        let is_healthy = process.is_some_and(|one| one.is_healthy(cx.now()));
-        let passes = is_healthy && cx.reaches(&id.task_id);
-        if passes
-            && let Some(machines) = self.hosts.network.machines()
-            && let Some(address) = machines.addresses.of(&id.task_id)
-        {
-            (self.hosts.facts).push(Fact::Passed(id.task_id.clone(), address));
-        }
-        let outcome = match passes {
-            true => ProbeOutcome::Response(Response {
-                status: 200,
-                ..Response::default()
-            }),
-            false => ProbeOutcome::Failed("The connection was refused.".into()),
+        let outcome = match &mut self.generator.deployers {
+            Some(deployers) => {
+                if cx.term() == Some(term) {
+                    let fact = Fact::Probed(probe.id.task_id.clone(), probe.id.check);
+                    self.hosts.facts.push(fact);
+                }
+                deployers.probe(cx, &probe)
+            }
+            None => self.probe_process(cx, &probe.id.task_id),
         };
+        let id = probe.id;
         cx.request_in(term, Call::of(Request::Probed(ProbeResult { id, outcome })));
+    }
+
+    fn probe_process(&mut self, cx: &Context<'_>, task_id: &TaskId) -> ProbeOutcome {
+        let process = self.hosts.processes.get(task_id);
+        if !process.is_some_and(|one| one.is_healthy(cx.now())) || !cx.reaches(task_id) {
+            return ProbeOutcome::Failed("The connection was refused.".into());
+        }
+        if let Some(machines) = self.hosts.network.machines()
+            && let Some(address) = machines.addresses.of(task_id)
+        {
+            (self.hosts.facts).push(Fact::Passed(task_id.clone(), address));
+        }
+        ProbeOutcome::Response(Response {
+            status: 200,
+            ..Response::default()
+        })
     }
 
     fn on_event(&mut self, cx: &mut Context<'_>, event: &Event) {
@@ -245,6 +257,9 @@ impl Site {
             acme.on_wake(cx);
         }
         self.hosts.network.on_leader(cx);
+        if let Some(deployers) = &mut self.generator.deployers {
+            deployers.on_leader(cx);
+        }
         if cx.leader().is_some_and(|one| one.is_rescued)
             && let Some(((leader, now), framework_id)) =
                 services(cx).zip(cx.leader_now()).zip(cx.framework_id())
@@ -281,6 +296,9 @@ impl Site {
     fn on_healed(&mut self, cx: &mut Context<'_>) {
         self.stage = Stage::Repairing(cx.now());
         self.hosts.place.is_down = false;
+        if let Some(deployers) = &mut self.generator.deployers {
+            deployers.on_healed(cx.now());
+        }
         // The healing starts them.
         for host in self.hosts.weather.rows() {
             if !host.is_running {
@@ -303,9 +321,9 @@ impl<const PRESET: usize> Users for Simulated<PRESET> {
 
     fn new(settings: &Settings, rng: Rng) -> Self {
         let preset = Preset::ALL[PRESET];
-        let features = Features::draw(preset, settings, &mut rng.fork("features"));
+        let features = Features::draw(preset, settings, &rng);
         Simulated {
-            checks: Checks::that_apply_to(&features),
+            checks: Checks::that_apply_to(&features, &rng),
             site: Site::new(features, settings.script.as_ref(), rng),
         }
     }
@@ -317,7 +335,8 @@ impl<const PRESET: usize> Users for Simulated<PRESET> {
     fn describe(&self, info: &mut FrameworkInfo) {
         info.roles = vec![Role::new(APPS_ROLE).expect("it is a role")];
         info.capabilities.task_killing_state = true;
-        info.capabilities.long_running = !self.site.features.publishers;
+        let features = &self.site.features;
+        info.capabilities.long_running = !features.publishers && features.deployers.is_none();
     }
 
     fn on_wake(&mut self, cx: &mut Context<'_>, token: u64) {
@@ -343,6 +362,13 @@ impl<const PRESET: usize> Users for Simulated<PRESET> {
                 }
             }
             Some(Wake::Publish) => site.publish(cx),
+            Some(Wake::Deploy) => {
+                if site.plan_next_deployment(cx) {
+                    checks.run(site, cx, &|check, site, cx| check.before_order(site, cx));
+                    site.deploy_next(cx);
+                }
+            }
+            Some(Wake::ReportLoad) => site.report_load(cx),
             Some(Wake::Blow(id, phase)) => site.strike(cx, &id, phase),
             Some(Wake::Failover(id)) => site.fail_over_during(cx, &id),
             Some(Wake::Give(order)) if site.stage == Stage::Random => site.give(cx, *order),
@@ -372,6 +398,12 @@ impl<const PRESET: usize> Users for Simulated<PRESET> {
         if let Network::Machines(machines) = &mut site.hosts.network {
             machines.on_answer(cx, id, matches!(result, Ok(Ok(_))));
         }
+        if let Some(deployers) = &mut site.generator.deployers {
+            deployers.on_answer(id, matches!(result, Ok(Ok(_))), cx.now());
+        }
+        checks.run(site, cx, &|check, site, cx| {
+            check.on_result(site, cx, id, &result)
+        });
         let answer = result.ok();
         if let Some(sent) = site.on_answer(cx, id, answer.as_ref())
             && let Some(answer) = &answer
@@ -388,10 +420,15 @@ impl<const PRESET: usize> Users for Simulated<PRESET> {
             acme.on_output(cx, &output);
         }
         match output {
-            Output::Probe(probe) => site.on_probe(cx, term, probe),
+            Output::Probe(probe) => {
+                site.on_probe(cx, term, probe);
+                checks.catch_up(site, cx);
+            }
             Output::Event(_, event) => {
                 site.on_event(cx, &event);
-                checks.run(site, cx, &|check, site, _| check.on_event(site, &event));
+                checks.run(site, cx, &|check, site, cx| {
+                    check.on_event(site, cx, &event)
+                });
             }
         }
     }
@@ -427,6 +464,9 @@ impl<const PRESET: usize> Users for Simulated<PRESET> {
         {
             running.healthy_at += publishers.draw_warm_up();
         }
+        if let Some(deployers) = &mut site.generator.deployers {
+            deployers.on_process_start(cx, process);
+        }
         checks.catch_up(site, cx);
     }
 
@@ -434,6 +474,9 @@ impl<const PRESET: usize> Users for Simulated<PRESET> {
         let Simulated { site, checks } = self;
         site.hosts.network.on_process_end(cx, process);
         site.hosts.end_process(process, status);
+        if let Some(deployers) = &mut site.generator.deployers {
+            deployers.on_process_end(process, status, cx.now());
+        }
         checks.catch_up(site, cx);
     }
 

@@ -1,5 +1,6 @@
 # Each seed switches features on, and weights their orders: apps and a pod with volumes of their own,
 # canaries, backups, the cluster network, steps, a group with named volumes, and all operations.
+# Some seeds have publishers or deployers instead.
 cluster:
   masters: 3
   agents: [{ count: 4, resources: "cpus:32;mem:8192;disk:2000;ports:[31000-32000]" }]

@@ -313,7 +313,7 @@ impl Bench {
             config: &self.config,
             entries: &self.entries,
         };
-        let checked = plans::check(&self.services, Some(stored), self.clock(), &request);
+        let checked = plans::check(&self.services, stored, self.clock(), &request);
         checked.map_err(|(invariant, found)| format!("{invariant}: {found}"))?;
         self.has_news |= !matches!(request, Request::Probed(_));
         let (answer, has_acted) = self.step(|services, now, step| {

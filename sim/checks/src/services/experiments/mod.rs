@@ -81,7 +81,7 @@ const PROMISES: [(&str, &[Experiment]); 21] = [
 ];
 
 /// Runs each experiment once. The timeline gets the log of the first experiment that fails.
-pub(super) fn run_all(cx: &mut Context<'_>, rng: &Rng) {
+pub(crate) fn run_all(cx: &mut Context<'_>, rng: &Rng) {
     for (promise, experiments) in PROMISES {
         for (index, experiment) in experiments.iter().enumerate() {
             let mut bench = Bench::new(rng.fork(&format!("{promise} {index}")));

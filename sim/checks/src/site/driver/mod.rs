@@ -67,6 +67,10 @@ impl Sent {
 pub(crate) struct Driver {
     /// The orders that the checks have not seen yet.
     pub given: Vec<Order>,
+    /// The same for the attempts of requests, each with its id.
+    pub attempts: Vec<(u64, Request)>,
+    /// Whether a first attempt may go to a deposed leader that has not noticed yet.
+    asks_any_leader: bool,
     /// By the id of the current attempt.
     sent: BTreeMap<u64, Sent>,
     /// The requests whose answers are lost, each with the time of its next attempt.
@@ -90,6 +94,13 @@ fn tell(cx: &mut Context<'_>, request: ProcedureRequest) {
 }
 
 impl Driver {
+    pub fn new(asks_any_leader: bool) -> Driver {
+        Driver {
+            asks_any_leader,
+            ..Driver::default()
+        }
+    }
+
     /// The open requests that the operator waits for. Only orders about the group overlap.
     pub fn pending(&self) -> impl Iterator<Item = &Sent> {
         let all = (self.sent.values()).chain(self.lost.iter().map(|(_, sent)| sent));
@@ -131,8 +142,7 @@ impl Driver {
             *key = Some(own.expect("a number is a key"));
             *basis = confirmed.as_ref().map(|plan| plan.basis);
         }
-        // The latest leader has all acknowledged changes.
-        let id = cx.request_in(cx.term().unwrap_or(0), call.clone());
+        let id = self.attempt(cx, &call, self.asks_any_leader);
         let sent = Sent {
             id,
             orders,
@@ -146,8 +156,20 @@ impl Driver {
 
     fn repeat(&mut self, cx: &mut Context<'_>, mut sent: Sent) {
         sent.attempts += 1;
-        let id = cx.request_in(cx.term().unwrap_or(0), sent.call.clone());
+        let id = self.attempt(cx, &sent.call, false);
         self.sent.insert(id, sent);
+    }
+
+    fn attempt(&mut self, cx: &mut Context<'_>, call: &Call, is_for_any_leader: bool) -> u64 {
+        let id = match is_for_any_leader {
+            true => cx.request(call.clone()),
+            // The latest leader has all acknowledged changes.
+            false => cx.request_in(cx.term().unwrap_or(0), call.clone()),
+        };
+        if let Call::Request(request, _) = call {
+            self.attempts.push((id, request.clone()));
+        }
+        id
     }
 
     pub fn repeat_lost(&mut self, cx: &mut Context<'_>) {

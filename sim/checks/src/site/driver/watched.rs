@@ -203,7 +203,7 @@ impl Watched {
                     config: &self.config,
                     entries: &self.entries,
                 };
-                let verdict = plans::check(services, Some(stored), now, &request);
+                let verdict = plans::check(services, stored, now, &request);
                 let answer = services.on_request(now, request, step);
                 if let (Some(key), Ok(Reply::Applied(plan))) = (key, &answer)
                     && plan.changed.as_ref().is_some_and(|one| !one.is_unchanged)

@@ -1,8 +1,11 @@
 //! What a run consists of. The scenario decides some of it, and the seed the rest.
 
+use super::pick;
 use super::script::Script;
 use crate::operator::model::APPS_ROLE;
 use crate::site::hosts::Faults;
+use crate::site::invariants::deployments::adaptive::data::KEEP_VOLUMES;
+use crate::site::invariants::deployments::effects::VERSIONS_MAX;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,17 +29,20 @@ pub(crate) enum Preset {
     Teams,
     /// Publishers, on hosts that run the agent's machines, with CAs that fail.
     Network,
+    /// Deployers.
+    Services,
 }
 
 impl Preset {
     /// In the order of their numbers.
-    pub const ALL: [Preset; 6] = [
+    pub const ALL: [Preset; 7] = [
         Preset::WholeSite,
         Preset::Operator,
         Preset::Site,
         Preset::Place,
         Preset::Teams,
         Preset::Network,
+        Preset::Services,
     ];
 }
 
@@ -44,7 +50,7 @@ impl Preset {
 /// are `None`. See [`Features`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Settings {
-    every: Duration,
+    every: Option<Duration>,
     host_weight: Option<u64>,
     routing: Option<bool>,
     backups: Option<bool>,
@@ -56,6 +62,15 @@ pub(crate) struct Settings {
     /// run.
     network: bool,
     domains: u32,
+    // See `Deploying` for these.
+    agents: usize,
+    calm: bool,
+    steady: bool,
+    /// The percentage of runs in which no app has a health check.
+    unchecked: u64,
+    min_uptime: Duration,
+    adaptive: bool,
+    experiments: bool,
     #[serde(skip)]
     pub script: Option<Script>,
 }
@@ -63,7 +78,7 @@ pub(crate) struct Settings {
 impl Default for Settings {
     fn default() -> Settings {
         Settings {
-            every: Duration::from_secs(1),
+            every: None,
             host_weight: None,
             routing: None,
             backups: None,
@@ -71,6 +86,13 @@ impl Default for Settings {
             sharing: false,
             network: true,
             domains: 0,
+            agents: 4,
+            calm: false,
+            steady: false,
+            unchecked: 25,
+            min_uptime: Duration::from_secs(2),
+            adaptive: false,
+            experiments: false,
             script: None,
         }
     }
@@ -81,6 +103,46 @@ impl Settings {
         Settings {
             script: Some(script),
             ..Settings::default()
+        }
+    }
+}
+
+/// The features of a run with deployers.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Deploying {
+    /// How many agents the cluster has; at least four, in the racks `a` and `b`. For adaptive
+    /// users, two without racks are enough.
+    pub agents: usize,
+    /// The scenario has no faults, which allows stricter checks.
+    pub is_calm: bool,
+    /// Only agents fail in the scenario, and no agent is scheduled for maintenance.
+    pub is_steady: bool,
+    /// No app has a health check.
+    pub is_unchecked: bool,
+    /// For how long a task without health checks must run before it replaces another one.
+    pub min_uptime: Duration,
+    pub launch_timeout: Duration,
+    /// The users also use canaries, deadlines and autoscaling, move tasks, and resize and recover
+    /// volumes.
+    pub is_adaptive: bool,
+    /// The run begins with each of the [experiments](crate::services::experiments).
+    pub has_experiments: bool,
+}
+
+impl Deploying {
+    fn draw(preset: Preset, settings: &Settings, rng: &Rng) -> Deploying {
+        // The shorter of these timeouts expires before the masters notice that an agent is cut off.
+        let launch_timeout = pick(&mut rng.fork("launch timeout"), &[4, 30]);
+        Deploying {
+            agents: settings.agents,
+            is_calm: settings.calm,
+            is_steady: settings.calm || settings.steady,
+            is_unchecked: rng.fork("unchecked").below(100) < settings.unchecked,
+            min_uptime: settings.min_uptime,
+            launch_timeout: Duration::from_secs(launch_timeout),
+            // The whole site has no racks.
+            is_adaptive: settings.adaptive || preset == Preset::WholeSite,
+            has_experiments: settings.experiments,
         }
     }
 }
@@ -114,6 +176,8 @@ pub(crate) struct Features {
     pub machines: bool,
     /// Their certificates come from CAs that fail.
     pub acme: bool,
+    /// Users send all kinds of changes of apps, whose every launch, kill and timeout is judged.
+    pub deployers: Option<Deploying>,
     /// Whether the seed makes some kinds of orders more frequent.
     pub is_weighted: bool,
     /// The mean time between two orders.
@@ -131,10 +195,12 @@ pub(crate) struct Features {
 }
 
 impl Features {
-    pub fn draw(preset: Preset, settings: &Settings, rng: &mut Rng) -> Features {
+    pub fn draw(preset: Preset, settings: &Settings, run: &Rng) -> Features {
+        let rng = &mut run.fork("features");
         let is_drawn = preset == Preset::WholeSite;
         let users = match rng.fork("users").below(12) {
             0 if is_drawn => Preset::Network,
+            1 if is_drawn => Preset::Services,
             _ => preset,
         };
         let publishers = users == Preset::Network;
@@ -160,6 +226,11 @@ impl Features {
             _ if rng.chance(if apps { 2 } else { 1 }, 6) => 0,
             _ => 30,
         };
+        let every = match settings.every {
+            Some(every) => every,
+            None if preset == Preset::Services => Duration::from_millis(1_500),
+            None => Duration::from_secs(1),
+        };
         // The operations of the group need time, unless orders about the apps come in between.
         let slowness = if named_volumes && !apps && rng.chance(1, 2) {
             2
@@ -181,8 +252,9 @@ impl Features {
             machines: publishers && settings.network,
             // The deadlines of certificates assume that the leader's clock does not jump.
             acme: preset == Preset::Network,
+            deployers: (users == Preset::Services).then(|| Deploying::draw(preset, settings, run)),
             is_weighted: is_drawn,
-            every: settings.every * slowness,
+            every: every * slowness,
             host_weight,
             aim_rate: [0, 2, 4, 8][rng.below(4) as usize],
             is_patient: rng.chance(1, 2),
@@ -228,6 +300,18 @@ impl Features {
             // Hosts often take longer than this, so only their confirmations protect a kill.
             config.drain = Duration::from_millis(100);
             config.min_uptime = Duration::ZERO;
+        }
+        if let Some(deployers) = &self.deployers {
+            // Use a smaller range, so that service ports are reused.
+            config.service_ports = 10_000..=10_019;
+            config.versions_max = VERSIONS_MAX;
+            config.launch_timeout = deployers.launch_timeout;
+            config.min_uptime = deployers.min_uptime;
+            config.reclaim = Reclaim::Always;
+            config.keep_volumes = match deployers.is_adaptive {
+                true => KEEP_VOLUMES,
+                false => Duration::ZERO,
+            };
         }
         config
     }

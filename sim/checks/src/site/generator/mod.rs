@@ -9,11 +9,13 @@
 //! | [`ending`] | the repairs and the removal of everything, once all faults are healed |
 //! | [`jobs`] | the users of a job scheduler, whose jobs mount the group's volumes |
 //! | [`script`] | a chosen last order, for the tests of predictions |
+//! | [`deployers`] | users of all kinds of deployments |
 //! | [`publishers`] | users of the cluster network and of domains |
 //! | [`vault`], [`teams`] | the users of a place for backups, and two teams |
 
 mod aim;
 pub(crate) mod apps;
+pub(crate) mod deployers;
 mod ending;
 pub(crate) mod features;
 pub(crate) mod group;
@@ -51,6 +53,7 @@ pub(crate) struct Generator {
     pub vault: Option<vault::Vault>,
     pub teams: Option<teams::Teams>,
     pub publishers: Option<publishers::Publishers>,
+    pub deployers: Option<deployers::Deployers>,
     pub ending: ending::Ending,
     scripted: Option<Scripted>,
     /// A cloned host whose registration a leader is expected to refuse, and when it has booted.
@@ -87,6 +90,7 @@ impl Generator {
             vault: features.place.then(|| vault::Vault::new(rng.fork("vault"))),
             teams: features.teams.then(|| teams::Teams::new(rng.fork("teams"))),
             publishers: (features.publishers).then(|| publishers::Publishers::new(rng.clone())),
+            deployers: (features.deployers).map(|own| deployers::Deployers::new(&own, rng.clone())),
             ending: ending::Ending::default(),
             scripted: script.map(Scripted::new),
             new_clone: None,
@@ -109,6 +113,7 @@ impl Site {
             cx.probe("site.publishers-chosen");
             self.publish(cx);
         }
+        self.begin_deploying(cx);
         if self.features.apps && self.features.named_volumes {
             cx.probe("site.apps-beside-the-group");
         }

@@ -43,7 +43,8 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_apps::{
-    AgentCall, AgentError, AgentErrorKind, AgentResponse, BackupCommand, Transfer, VolumeSet,
+    AgentCall, AgentError, AgentErrorKind, AgentResponse, BackupCommand, CheckId, Transfer,
+    VolumeSet,
 };
 use tepui_core::access::{self, Bytes, HostId};
 use tepui_core::ids::{MasterId, TaskId};
@@ -69,6 +70,8 @@ pub(crate) enum Fact {
     Signalled(TaskId),
     /// A process has ended with this status, and has written its last rows.
     Ended(Process, Option<i32>),
+    /// The newest leader has probed a task of the deployers.
+    Probed(TaskId, CheckId),
     /// The process with this address on the cluster network has passed a check.
     Passed(TaskId, Ipv4Addr),
     /// A host has applied an update of the cluster network, and now has this view.

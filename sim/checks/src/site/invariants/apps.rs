@@ -392,7 +392,7 @@ impl Check for Apps {
         self.check_launches(site, cx, leader)
     }
 
-    fn on_event(&mut self, _: &mut Site, event: &Event) -> Verdict {
+    fn on_event(&mut self, _: &mut Site, _: &mut Context<'_>, event: &Event) -> Verdict {
         if let Event::VolumeDeleted(deletion) = event {
             self.reported.insert(deletion.key.to_string());
         }

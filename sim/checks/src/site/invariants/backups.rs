@@ -26,7 +26,7 @@ impl Check for Listings {
         Ok(())
     }
 
-    fn on_event(&mut self, site: &mut Site, event: &Event) -> Verdict {
+    fn on_event(&mut self, site: &mut Site, _: &mut Context<'_>, event: &Event) -> Verdict {
         if let Event::BackupDeleted(backup, _) = event {
             site.hosts.backups.ledger.report(&backup.label.id);
         }

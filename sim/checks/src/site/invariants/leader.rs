@@ -5,15 +5,18 @@ use crate::operator::model::Verdict;
 use crate::site::driver::Sent;
 use crate::site::driver::view::has_group_key;
 use crate::site::driver::watched::Watched;
+use crate::site::generator::deployers::adaptive::AUTOSCALED;
 use crate::site::hosts::volume_id;
-use crate::site::{Context, LOOK_EVERY, Site, Stage};
-use tepui_apps::{Answer, Effect, Error, Plan, Receipt, Reply, Services};
+use crate::site::{Context, LOOK_EVERY, Site, Stage, services};
+use tepui_apps::{Answer, Effect, Error, Plan, Receipt, Reply, Services, Task};
+use tepui_core::message::scheduler::Call;
+use tepui_core::model::OfferOperation;
 use tepui_workload::RequestKey;
 
 const REPEATS: &str = "site.a-repeated-request-has-one-effect";
 const CONFIRMS: &str = "site.only-the-confirmed-plan-is-applied";
 
-/// Checks intents with keys and bases, and that a new leader would continue.
+/// Checks intents with keys and bases, and that a new leader would continue and know its tasks.
 #[derive(Debug, Default)]
 pub(super) struct Leader {
     /// The term of the leader, and how many of the intents that it has applied were read.
@@ -25,8 +28,17 @@ pub(super) struct Leader {
 }
 
 /// The effects of a plan without the numbers of tasks, which change without a user.
-fn lasting_effects(plan: &Plan) -> Vec<Effect> {
+fn lasting_effects(site: &Site, plan: &Plan) -> Vec<Effect> {
     let mut effects = plan.effects.clone();
+    if site.features.deployers.is_some_and(|own| own.is_adaptive) {
+        // Autoscaling also changes the numbers of instances, and makes no plan stale.
+        effects.retain(|effect| match effect {
+            Effect::Scale { app, .. } | Effect::Replace { app, .. } => {
+                !AUTOSCALED.contains(&app.as_str())
+            }
+            _ => true,
+        });
+    }
     for effect in &mut effects {
         match effect {
             Effect::Scale { running, .. } | Effect::Remove { running, .. } => *running = 0,
@@ -42,9 +54,16 @@ fn lasting_effects(plan: &Plan) -> Vec<Effect> {
     effects
 }
 
-fn check_confirmed(cx: &mut Context<'_>, confirmed: &Plan, answer: &Answer) -> Verdict {
+fn check_confirmed(
+    site: &Site,
+    cx: &mut Context<'_>,
+    confirmed: &Plan,
+    answer: &Answer,
+) -> Verdict {
     match answer {
-        Ok(Reply::Applied(plan)) if lasting_effects(plan) != lasting_effects(confirmed) => {
+        Ok(Reply::Applied(plan))
+            if lasting_effects(site, plan) != lasting_effects(site, confirmed) =>
+        {
             let found = format!("{:?} is applied for {:?}", plan.effects, confirmed.effects);
             Err((CONFIRMS, found))
         }
@@ -118,7 +137,25 @@ impl Check for Leader {
             (_, Ok(Reply::Repeated(_))) => cx.probe("site.lost-answer-repeated"),
             _ => {}
         }
-        (sent.confirmed.as_ref()).map_or(Ok(()), |plan| check_confirmed(cx, plan, answer))
+        (sent.confirmed.as_ref()).map_or(Ok(()), |plan| check_confirmed(site, cx, plan, answer))
+    }
+
+    fn on_call(&mut self, site: &mut Site, cx: &mut Context<'_>, call: &Call) -> Verdict {
+        let (Call::Accept { operations, .. }, Some(stored)) = (call, cx.stored()) else {
+            return Ok(());
+        };
+        for task in operations.iter().flat_map(OfferOperation::tasks) {
+            let id = Task::instance_of(&task.task_id);
+            // A rescue or a teardown can make the leader forget a task before its launch is sent.
+            // Deployers cause neither.
+            let is_listed = services(cx).is_some_and(|leader| leader.task(&id).is_some());
+            let must_be_stored = is_listed || site.features.deployers.is_some();
+            if must_be_stored && !stored.keys().any(|key| key.ends_with(id.as_str())) {
+                let found = format!("{id} is launched before it is stored");
+                return Err(("services.no-task-without-owner", found));
+            }
+        }
+        Ok(())
     }
 
     fn on_look(&mut self, site: &mut Site, cx: &mut Context<'_>) -> Verdict {

@@ -4,6 +4,7 @@ pub(crate) mod apps;
 pub(crate) mod backup_rules;
 mod backups;
 mod deadlines;
+pub(crate) mod deployments;
 mod expiries;
 pub(crate) mod group;
 mod leader;
@@ -19,20 +20,44 @@ use super::hosts::Fact;
 use super::{Context, Site, enforce};
 use crate::operator::model::{Order, Verdict};
 use std::fmt::Debug;
-use tepui_apps::{Answer, Event};
+use tepui_apps::{Answer, Event, Request};
 use tepui_core::message::scheduler::Call;
+use tepui_core::rng::Rng;
+use tepui_core::scheduler::replicated::Failure;
 use tepui_sim::replicated::ClusterEvent;
 
 /// Some invariants, with what they must remember.
 #[expect(unused_variables, reason = "the names document the parameters")]
 pub(crate) trait Check: Debug {
-    /// The operator is about to draw an order, and waits for no answer.
+    /// The operator or the deployers are about to draw a request, and wait for no answer.
     fn before_order(&mut self, site: &mut Site, cx: &mut Context<'_>) -> Verdict {
         Ok(())
     }
 
     /// The operator has given an order, which has had no effect yet.
     fn on_order(&mut self, site: &mut Site, cx: &mut Context<'_>, order: &Order) -> Verdict {
+        Ok(())
+    }
+
+    /// The driver has sent a request or repeated it. This attempt has had no effect yet.
+    fn on_attempt(
+        &mut self,
+        site: &mut Site,
+        cx: &mut Context<'_>,
+        id: u64,
+        request: &Request,
+    ) -> Verdict {
+        Ok(())
+    }
+
+    /// An attempt of the driver, or a request of a program, has ended.
+    fn on_result(
+        &mut self,
+        site: &mut Site,
+        cx: &mut Context<'_>,
+        id: u64,
+        result: &Result<Answer, Failure>,
+    ) -> Verdict {
         Ok(())
     }
 
@@ -63,7 +88,7 @@ pub(crate) trait Check: Debug {
     }
 
     /// A leader has emitted an event.
-    fn on_event(&mut self, site: &mut Site, event: &Event) -> Verdict {
+    fn on_event(&mut self, site: &mut Site, cx: &mut Context<'_>, event: &Event) -> Verdict {
         Ok(())
     }
 
@@ -100,7 +125,7 @@ type Hook<'a> = &'a dyn Fn(&mut dyn Check, &mut Site, &mut Context<'_>) -> Verdi
 pub(super) struct Checks(Vec<Box<dyn Check>>);
 
 impl Checks {
-    pub fn that_apply_to(features: &Features) -> Checks {
+    pub fn that_apply_to(features: &Features, rng: &Rng) -> Checks {
         let mut all: Vec<Box<dyn Check>> = vec![Box::new(leader::Leader::default())];
         if features.place {
             all.push(Box::new(vault::Restores::default()));
@@ -129,6 +154,10 @@ impl Checks {
         if features.publishers {
             all.push(Box::new(network::Convergence));
         }
+        if let Some(deployers) = &features.deployers {
+            let own = deployments::Deployments::new(deployers, rng.fork("checks"));
+            all.push(Box::new(own));
+        }
         if features.has_operator() {
             all.push(Box::new(leader::Leftovers));
         }
@@ -142,11 +171,16 @@ impl Checks {
         }
     }
 
-    /// Shows the checks the orders and the facts that they have not seen yet.
+    /// Shows the checks the orders, attempts and facts that they have not seen yet.
     pub fn catch_up(&mut self, site: &mut Site, cx: &mut Context<'_>) {
         for order in std::mem::take(&mut site.driver.given) {
             self.call(site, cx, &|check, site, cx| {
                 check.on_order(site, cx, &order)
+            });
+        }
+        for (id, request) in std::mem::take(&mut site.driver.attempts) {
+            self.call(site, cx, &|check, site, cx| {
+                check.on_attempt(site, cx, id, &request)
             });
         }
         for fact in std::mem::take(&mut site.hosts.facts) {
