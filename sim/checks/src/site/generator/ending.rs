@@ -19,6 +19,8 @@ pub(crate) struct Ending {
     /// The order that deploys the next one.
     deployment: Option<Order>,
     promotions: usize,
+    /// The problem of the apps that the operator has last seen, unless it is solved.
+    pub trouble: Option<String>,
 }
 
 impl Ending {
@@ -64,9 +66,12 @@ impl Site {
                 self.generator.ending.deployment = Some(order.clone());
                 orders.push(order);
                 is_settled = false;
-            } else if trouble(self, cx, leader).is_some() {
-                orders.extend(self.repair_apps(cx, leader, seen));
-                is_settled = false;
+            } else {
+                self.generator.ending.trouble = trouble(self, cx, leader);
+                if self.generator.ending.trouble.is_some() {
+                    orders.extend(self.repair_apps(cx, leader, seen));
+                    is_settled = false;
+                }
             }
         }
         if is_settled {

@@ -11,7 +11,7 @@ use crate::site::driver::overview::overview;
 use crate::site::driver::view::{has_group_key, is_in_group};
 use crate::site::generator::apps::definition;
 use crate::site::hosts::{Fact, Running, has_processes, has_volume, volume_id};
-use crate::site::{Context, Site, Stage, services};
+use crate::site::{Context, Site, services};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,6 +40,10 @@ pub(super) struct Apps {
     steps: Steps,
     /// The filled spares, until their swap is stored.
     filled: BTreeMap<VolumeId, Filled>,
+    /// The leader's count of writes after its last step. `None` for a new leader.
+    writes: Option<u64>,
+    /// Whether nothing has been written, ordered or started since [`Apps::confirm`] last ran.
+    is_confirmed: bool,
     /// How many tasks the leader had launched after its last step.
     launched: u64,
     /// The tasks whose launches were checked.
@@ -200,6 +204,7 @@ impl Apps {
         let Some(leader) = services(cx).filter(|_| is_settled) else {
             return Ok(());
         };
+        self.is_confirmed = true;
         let seen = overview(leader, &[]);
         self.confirm_swaps(site, cx, &seen)?;
         self.approvals.confirm(&seen);
@@ -288,6 +293,7 @@ impl Apps {
             site.ledger.write(volume, &running.host)?;
         }
         self.started.insert(Task::instance_of(task_id));
+        self.is_confirmed = false;
         Ok(())
     }
 
@@ -333,6 +339,7 @@ impl Check for Apps {
     }
 
     fn on_order(&mut self, site: &mut Site, cx: &mut Context<'_>, order: &Order) -> Verdict {
+        self.is_confirmed = false;
         let leader = services(cx);
         let seen = leader.map(|one| overview(one, &[])).unwrap_or_default();
         site.ledger.allow(order, &seen, cx.now());
@@ -362,6 +369,7 @@ impl Check for Apps {
 
     fn on_leader(&mut self, _: &mut Site, cx: &mut Context<'_>) -> Verdict {
         self.launched = 0;
+        self.writes = None;
         let Some(leader) = cx.leader() else {
             return Ok(());
         };
@@ -377,12 +385,17 @@ impl Check for Apps {
     }
 
     fn on_step(&mut self, site: &mut Site, cx: &mut Context<'_>) -> Verdict {
-        let Some(leader) = services(cx) else {
+        let Some((leader, watched)) = services(cx).zip(cx.leader()) else {
             return Ok(());
         };
         for order in site.driver.pending().flat_map(|sent| &sent.orders) {
             site.ledger.allow(order, &overview(leader, &[]), cx.now());
         }
+        // Each swap and each launch is written in the step that decides it.
+        if self.writes.replace(watched.writes) == Some(watched.writes) {
+            return Ok(());
+        }
+        self.is_confirmed = false;
         self.allow_swaps(site, cx, leader);
         if self.approvals.is_held() {
             cx.probe("operator.upgrade-held");
@@ -417,13 +430,15 @@ impl Check for Apps {
 
     fn on_look(&mut self, site: &mut Site, cx: &mut Context<'_>) -> Verdict {
         self.check_deletions(site, cx)?;
+        // A swap also waits for its host.
+        if self.is_confirmed && self.filled.is_empty() {
+            return Ok(());
+        }
         self.confirm(site, cx)
     }
 
-    fn at_end(&self, site: &Site, cx: &Context<'_>) -> Option<String> {
-        match site.stage {
-            Stage::Removing(_) => None,
-            Stage::Random | Stage::Repairing(_) => trouble(site, cx, services(cx)?),
-        }
+    fn at_end(&self, site: &Site, _: &Context<'_>) -> Option<String> {
+        // The operator removes the apps only when `trouble` finds nothing.
+        site.generator.ending.trouble.clone()
     }
 }

@@ -9,8 +9,19 @@ use std::sync::Arc;
 use std::time::Duration;
 use tepui_apps::{Availability, BackupView, DeletionCause};
 
+/// All that decides which backups are listed, and which of them can be read.
+#[derive(Debug, PartialEq, Eq)]
+struct Inputs {
+    term: Option<u64>,
+    writes: u64,
+    files: usize,
+    /// Whether each host provides its backups.
+    hosts: Vec<bool>,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Expiries {
+    checked: Option<Inputs>,
     term: Option<u64>,
     /// The backups that had expired after the leader's last step.
     expired: BTreeSet<Arc<str>>,
@@ -32,9 +43,22 @@ impl Expiries {
 
 impl Check for Expiries {
     fn on_step(&mut self, site: &mut Site, cx: &mut Context<'_>) -> Verdict {
-        let Some(leader) = services(cx) else {
+        let Some((leader, watched)) = services(cx).zip(cx.leader()) else {
             return Ok(());
         };
+        let names = site.hosts.weather.hosts.keys();
+        let inputs = Some(Inputs {
+            term: cx.term(),
+            writes: watched.writes,
+            files: site.hosts.backups.files.len(),
+            hosts: names
+                .map(|host| site.hosts.provides_backups(cx, host))
+                .collect(),
+        });
+        if self.checked == inputs {
+            return Ok(());
+        }
+        self.checked = inputs;
         let views = leader.backups();
         let mut lost_since = BTreeMap::new();
         let mut expired = BTreeSet::new();

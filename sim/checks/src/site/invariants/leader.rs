@@ -25,6 +25,8 @@ pub(super) struct Leader {
     applied: Vec<(RequestKey, Receipt)>,
     /// The last result that a user has received.
     acknowledged: Option<(RequestKey, Receipt)>,
+    /// The term and the count of writes of the last leader that was compared with its successor.
+    compared: (Option<u64>, u64),
 }
 
 /// The effects of a plan without the numbers of tasks, which change without a user.
@@ -169,13 +171,21 @@ impl Check for Leader {
         } else {
             32
         };
-        if let Some((leader, now)) = cx.leader().zip(cx.leader_now())
-            && site.rng.chance(1, one_in)
-            && let Some(found) = leader.unstored(now)
-        {
-            return Err(("site.a-new-leader-continues", found));
+        let Some((leader, now)) = cx.leader().zip(cx.leader_now()) else {
+            return Ok(());
+        };
+        if !site.rng.chance(1, one_in) {
+            return Ok(());
         }
-        Ok(())
+        let version = (cx.term(), leader.writes);
+        // The end of a run can wait for minutes in which nothing happens.
+        if std::mem::replace(&mut self.compared, version) == version && cx.is_healed() {
+            return Ok(());
+        }
+        match leader.unstored(now) {
+            Some(found) => Err(("site.a-new-leader-continues", found)),
+            None => Ok(()),
+        }
     }
 }
 
