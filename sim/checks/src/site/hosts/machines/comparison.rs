@@ -1,8 +1,7 @@
 //! Compares a host's kernel with the leader's state.
 
-use super::Host;
-use super::Snapshot;
 use super::kernel::Table;
+use super::{Host, Snapshot};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::Duration;

@@ -19,11 +19,10 @@
 //! | `launches-wait` | for 10 s, or 1 s after a refusal, and a sound host refuses none |
 //! | `removal-waits-for-containers` | and follows within 3 s once the last one has ended |
 
-use super::Snapshot;
 use super::agent::{Agent, Assignment, Launch};
 use super::faults::Fault;
 use super::kernel::Table;
-use super::{Host, Responsive};
+use super::{Host, Responsive, Snapshot};
 use crate::site::{Context, services};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;

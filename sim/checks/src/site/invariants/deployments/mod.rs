@@ -321,7 +321,7 @@ impl Check for Deployments {
     fn on_call(&mut self, site: &mut Site, cx: &mut Context<'_>, call: &Call) -> Verdict {
         match call {
             Call::Accept { operations, .. } => {
-                for operation in operations.iter() {
+                for operation in operations {
                     self.on_accept(site, cx, operation)?;
                 }
             }
