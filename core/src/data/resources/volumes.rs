@@ -19,12 +19,6 @@ impl ResourceKind {
         let dynamic = |level: &Reservation| level.kind == ReservationType::Dynamic;
         self.volume().is_some() || self.reservations.iter().any(dynamic)
     }
-
-    /// Whether the resource has a reservation that refines another.
-    #[must_use]
-    pub fn is_refined(&self) -> bool {
-        self.reservations.len() > 1
-    }
 }
 
 impl Resources {

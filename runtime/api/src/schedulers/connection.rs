@@ -90,9 +90,6 @@ pub struct Call {
     pub path: String,
     /// The JSON body, or an empty string.
     pub body: String,
-    /// The event text to add to the timeline if the request succeeds. `None` for a read-only
-    /// request.
-    pub done: Option<String>,
 }
 
 impl Call {
@@ -101,7 +98,6 @@ impl Call {
             method,
             path,
             body: body.map(Value::to_string).unwrap_or_default(),
-            done: None,
         }
     }
 
@@ -364,7 +360,7 @@ impl<'a> Connection<'a> {
         };
         self.replies = later;
         let replies = replies.iter().zip(&calls).map(|(reply, call)| {
-            let next = match call.done.is_some() || call.applies() {
+            let next = match call.applies() {
                 true => "The change may have been applied: check before you try again.",
                 false => "Its tasks keep running. Check that one of its instances is running.",
             };

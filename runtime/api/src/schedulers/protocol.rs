@@ -127,7 +127,7 @@ impl Call {
     #[must_use]
     pub fn event(&self, reply: &Reply) -> Option<String> {
         if !self.applies() {
-            return self.done.clone().filter(|_| reply.is_success());
+            return None;
         }
         match reply.read() {
             Ok(Outcome::Applied(done)) if !done.repeated && !done.done.is_empty() => {

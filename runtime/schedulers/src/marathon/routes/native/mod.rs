@@ -60,7 +60,6 @@ pub async fn order(call: &Call, route: &str) -> Answer {
 }
 
 /// Reads the request's question, and responds with what `answer` makes of it.
-#[allow(dead_code)]
 async fn serve<'a, Q: Question, F: Future<Output = Result<Q::Answer, Error>>>(
     call: &'a Call,
     answer: impl FnOnce(&'a Call, Q) -> F,
