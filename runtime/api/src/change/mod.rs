@@ -297,6 +297,19 @@ pub enum Change {
     All { changes: Vec<Change> },
 }
 
+/// What a change is about. Each noun has its own plan, and its own module in [`words`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Noun {
+    /// Apps, pods, groups and deployments.
+    Apps,
+    /// Jobs and the queue.
+    Jobs,
+    /// The network, load balancers, certificates and the place for backups.
+    Routing,
+    /// Volumes, backups and their operations.
+    Volumes,
+}
+
 /// What a change will do.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -412,15 +425,65 @@ impl Change {
         }
     }
 
-    pub(crate) const fn starts_operation(&self) -> bool {
-        matches!(
-            self,
-            Change::MoveVolume { .. }
-                | Change::RestoreVolume { .. }
-                | Change::ImportVolume { .. }
-                | Change::ConvertVolume { .. }
-                | Change::TestRestore { .. }
-        )
+    #[must_use]
+    pub fn noun(&self) -> Noun {
+        match self {
+            // A list has only definitions. Any other list is refused as a change of apps.
+            Change::All { changes } => match changes.first() {
+                Some(Change::PutJob { .. }) => Noun::Jobs,
+                _ => Noun::Apps,
+            },
+            Change::PutApp { .. }
+            | Change::PutPod { .. }
+            | Change::PutGroup { .. }
+            | Change::Scale { .. }
+            | Change::Restart { .. }
+            | Change::Revert { .. }
+            | Change::Destroy { .. }
+            | Change::DestroyGroup { .. }
+            | Change::Promote { .. }
+            | Change::Pause { .. }
+            | Change::Resume { .. }
+            | Change::ResetDelay { .. }
+            | Change::Rollback { .. }
+            | Change::Cancel { .. } => Noun::Apps,
+            Change::PutJob { .. }
+            | Change::RunJob { .. }
+            | Change::Disable { .. }
+            | Change::Enable { .. }
+            | Change::Abort { .. }
+            | Change::Release { .. }
+            | Change::DeleteJob { .. }
+            | Change::Submit { .. }
+            | Change::CancelSubmission { .. }
+            | Change::RetrySubmission { .. }
+            | Change::ReleaseSubmission { .. } => Noun::Jobs,
+            Change::EnableNetwork(_)
+            | Change::DisableNetwork {}
+            | Change::ForgetHost { .. }
+            | Change::AddBalancer(_)
+            | Change::RemoveBalancer { .. }
+            | Change::EnableAcme(_)
+            | Change::DisableAcme {}
+            | Change::RetryCertificate { .. }
+            | Change::EnableBackups(_)
+            | Change::DisableBackups {}
+            | Change::SaveState {}
+            | Change::ContinueRestore {} => Noun::Routing,
+            Change::TakeBack { .. }
+            | Change::SetAside { .. }
+            | Change::DeleteVolumes { .. }
+            | Change::MoveVolume { .. }
+            | Change::RestoreVolume { .. }
+            | Change::ImportVolume { .. }
+            | Change::ConvertVolume { .. }
+            | Change::BackUp { .. }
+            | Change::VerifyBackups { .. }
+            | Change::DeleteBackups { .. }
+            | Change::TestRestore { .. }
+            | Change::CancelOperation { .. }
+            | Change::ReportUpload { .. } => Noun::Volumes,
+        }
     }
 
     /// Whether [`Self::name`] is that of a named volume.
@@ -452,16 +515,14 @@ impl Change {
             | Change::ReleaseSubmission { .. }
             | Change::CancelSubmission { .. }
             | Change::RetrySubmission { .. } => Verb::RunJobs,
-            Change::PutJob { .. }
-            | Change::Submit { .. }
-            | Change::Disable { .. }
-            | Change::Enable { .. }
-            | Change::DeleteJob { .. } => Verb::UpdateJobs,
-            _ if words::routing::takes(self) => Verb::Administer,
             // A requested backup replaces no other, so the permission to deploy suffices.
             Change::BackUp { .. } => Verb::UpdateApps,
-            _ if words::volumes::takes(self) => Verb::ManageData,
-            _ => Verb::UpdateApps,
+            _ => match self.noun() {
+                Noun::Apps => Verb::UpdateApps,
+                Noun::Jobs => Verb::UpdateJobs,
+                Noun::Routing => Verb::Administer,
+                Noun::Volumes => Verb::ManageData,
+            },
         }
     }
 
@@ -479,7 +540,7 @@ impl Change {
             Change::CancelSubmission { .. }
             | Change::RetrySubmission { .. }
             | Change::ReleaseSubmission { .. } => Object::All,
-            _ if words::routing::takes(self) => Object::All,
+            _ if self.noun() == Noun::Routing => Object::All,
             // The scheduler checks the apps of the backups, or of the operation.
             Change::VerifyBackups { .. }
             | Change::CancelOperation { .. }
@@ -556,7 +617,7 @@ impl Change {
         let list = self.api().things();
         let name = self.name();
         match (self, self.api()) {
-            _ if words::routing::takes(self) => of.link(&[list], &[]),
+            _ if self.noun() == Noun::Routing => of.link(&[list], &[]),
             (Change::All { .. } | Change::VerifyBackups { .. }, _) => of.link(&[list], &[]),
             (Change::CancelOperation { .. } | Change::ReportUpload { .. }, _) => {
                 of.link(&["operations", name], &[])

@@ -5,7 +5,7 @@ use crate::change::words::apps::{
     self as words, DefinedVolume, EarlierData, Effect, EmptyData, LeftData, Owner, Pace, Part,
     Remark, Started, Subject, VolumeChange,
 };
-use crate::change::{Change, differences};
+use crate::change::{Change, Noun, differences};
 use crate::schedulers::definitions::ShowDefinition;
 use crate::schedulers::protocol::{Order, Outcome, Plan, Question};
 use crate::schedulers::{
@@ -30,7 +30,7 @@ pub(super) fn with_named_volumes(call: &Call) -> Option<Reply> {
 
 fn respond(call: &Call, complete: fn(&Change, &mut Part)) -> Option<Reply> {
     let order = ordered(call)?;
-    if !order.changes.first().is_some_and(words::takes) {
+    if order.noun() != Noun::Apps {
         return None;
     }
     let mut plan = words::Plan {

@@ -2,7 +2,7 @@
 
 use super::{NOW, answer, ok, ordered, queue, refused};
 use crate::change::words::jobs::{self as words, Effect, Part, Subject, Work};
-use crate::change::{Change, Done};
+use crate::change::{Change, Done, Noun};
 use crate::schedulers::jobs::{JobPage, ListJobs, ShowJob};
 use crate::schedulers::protocol::{Order, Outcome, Plan};
 use crate::schedulers::{
@@ -19,7 +19,7 @@ const BASIS: &str = "00000000000010b5";
 
 pub(super) fn reply(call: &Call) -> Option<Reply> {
     if let Some(order) = ordered(call) {
-        let is_own = order.changes.first().is_some_and(words::takes);
+        let is_own = order.noun() == Noun::Jobs;
         return is_own.then(|| change(&order, call.applies()).unwrap_or_else(|refusal| refusal));
     }
     answer(call, |asked: ListJobs| Some(list(&asked)))

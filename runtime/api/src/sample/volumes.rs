@@ -1,7 +1,7 @@
 //! The made-up scheduler's answers about volumes, backups and operations.
 
 use super::{NOW, ago, answer, edit, edit_app, ok, ordered};
-use crate::change::{Change, words};
+use crate::change::{Change, Noun, words};
 use crate::schedulers::named::{MountingApp, NamedDetails, OtherTask};
 use crate::schedulers::operations::ListOperations;
 use crate::schedulers::protocol::{Outcome, Plan};
@@ -151,11 +151,11 @@ pub(crate) fn replaced() -> ReplacedVolume {
 }
 
 fn order(call: &Call) -> Option<Reply> {
-    let order = ordered(call)?;
-    let mut change = order.changes.into_iter().find(words::volumes::takes)?;
+    let order = ordered(call).filter(|order| order.noun() == Noun::Volumes)?;
+    let mut change = order.changes[0].clone();
+    change.name_operation(&order.key);
     let effects = effects(&change);
     if call.applies() && order.basis.is_none_or(|basis| basis == BASIS) {
-        change.name_operation(&order.key);
         let done = words::volumes::done(&change, &effects, NOW);
         return Some(ok(&Outcome::Applied(Box::new(done))));
     }
@@ -187,7 +187,7 @@ fn effects(change: &Change) -> Vec<VolumeEffect> {
             copies.map(VolumeEffect::Delete).collect()
         }
         Change::SetAside { volume, .. } => vec![VolumeEffect::SetAside(copy(volume))],
-        _ if change.starts_operation() => vec![VolumeEffect::Start(Arc::new(start(change)))],
+        _ if change.operation_id().is_some() => vec![VolumeEffect::Start(Arc::new(start(change)))],
         _ => vec![VolumeEffect::Control {
             kind: Kind::Move,
             subjects: vec!["/shop/db".into()],

@@ -9,7 +9,7 @@
 //! A refusal has a status of 400 or more, and a `message`.
 
 use super::{Call, Connection, Reply, Stop, with_query};
-use crate::change::{Change, Done, words};
+use crate::change::{Change, Done, Noun, words};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -56,6 +56,14 @@ pub struct Order {
     /// For a plan: whether other definitions are deployed first. They may define what it lacks.
     #[serde(default)]
     pub has_earlier: bool,
+}
+
+impl Order {
+    /// The noun of the first change. Its handler refuses an order whose other changes do not fit.
+    #[must_use]
+    pub fn noun(&self) -> Noun {
+        self.changes.first().map_or(Noun::Apps, Change::noun)
+    }
 }
 
 /// What an [`Order`] would do. It has no secret value.

@@ -15,28 +15,6 @@ use crate::schedulers::{Connection, FailedDeployment, Scheduler, absolute, short
 use crate::text::{command, counted};
 use crate::time::Moment;
 
-/// Whether this module words the change.
-#[must_use]
-pub const fn takes(change: &Change) -> bool {
-    matches!(
-        change,
-        Change::PutApp { .. }
-            | Change::PutPod { .. }
-            | Change::PutGroup { .. }
-            | Change::Scale { .. }
-            | Change::Restart { .. }
-            | Change::Revert { .. }
-            | Change::Destroy { .. }
-            | Change::DestroyGroup { .. }
-            | Change::Promote { .. }
-            | Change::Pause { .. }
-            | Change::Resume { .. }
-            | Change::ResetDelay { .. }
-            | Change::Rollback { .. }
-            | Change::Cancel { .. }
-    )
-}
-
 pub(super) fn preview(order: &Order, plan: &Plan, to: &Connection<'_>) -> Planned {
     describe(order, plan, to.scheduler(), to.now())
 }

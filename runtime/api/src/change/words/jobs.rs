@@ -77,25 +77,6 @@ pub struct Work {
     pub is_revocable: bool,
 }
 
-/// Whether this module words the change.
-#[must_use]
-pub const fn takes(change: &Change) -> bool {
-    matches!(
-        change,
-        Change::PutJob { .. }
-            | Change::RunJob { .. }
-            | Change::Disable { .. }
-            | Change::Enable { .. }
-            | Change::Abort { .. }
-            | Change::Release { .. }
-            | Change::DeleteJob { .. }
-            | Change::Submit { .. }
-            | Change::CancelSubmission { .. }
-            | Change::RetrySubmission { .. }
-            | Change::ReleaseSubmission { .. }
-    )
-}
-
 /// The verb of a change, as an order and in the past.
 const fn verbs(change: &Change, subject: &Subject) -> [&'static str; 2] {
     match change {

@@ -20,26 +20,6 @@ pub struct Plan {
     pub effect: SetupEffect,
 }
 
-/// Whether this module words the change.
-#[must_use]
-pub const fn takes(change: &Change) -> bool {
-    matches!(
-        change,
-        Change::EnableNetwork(_)
-            | Change::DisableNetwork {}
-            | Change::ForgetHost { .. }
-            | Change::AddBalancer(_)
-            | Change::RemoveBalancer { .. }
-            | Change::EnableAcme(_)
-            | Change::DisableAcme {}
-            | Change::RetryCertificate { .. }
-            | Change::EnableBackups(_)
-            | Change::DisableBackups {}
-            | Change::SaveState {}
-            | Change::ContinueRestore {}
-    )
-}
-
 /// The preview of a change that interrupts nothing.
 fn harmless(title: &str, effects: &[&str]) -> Planned {
     Planned {
@@ -221,8 +201,8 @@ fn backup_place(before: Option<&str>, after: Option<&str>, takes_over: bool) -> 
     planned
 }
 
-/// The result of a change that [`takes`] accepts. It depends only on the change, so a repeated
-/// request gets the same one.
+/// The result of a change of [`crate::change::Noun::Routing`]. It depends only on the change, so a
+/// repeated request gets the same one.
 #[must_use]
 pub fn done(change: &Change, repeated: bool) -> Done {
     let done = match change {

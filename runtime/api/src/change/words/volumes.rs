@@ -23,23 +23,6 @@ pub struct Plan {
     pub effects: Vec<VolumeEffect>,
 }
 
-/// Whether this module words the change.
-#[must_use]
-pub const fn takes(change: &Change) -> bool {
-    change.starts_operation()
-        || matches!(
-            change,
-            Change::TakeBack { .. }
-                | Change::DeleteVolumes { .. }
-                | Change::SetAside { .. }
-                | Change::BackUp { .. }
-                | Change::VerifyBackups { .. }
-                | Change::DeleteBackups { .. }
-                | Change::CancelOperation { .. }
-                | Change::ReportUpload { .. }
-        )
-}
-
 pub(super) fn preview(order: &Order, plan: &Plan, to: &Connection<'_>) -> Planned {
     let mut planned = match order.changes.first() {
         Some(change) => Words::new(change, &plan.effects, to.now()).preview(),

@@ -12,7 +12,7 @@ use super::call::{Answer, Call, aside};
 use crate::marathon::error::Error;
 use axum::Json;
 use axum::response::IntoResponse;
-use tepui_api::change::{Change, words};
+use tepui_api::change::Noun;
 use tepui_api::schedulers::protocol::{APPLY, Order, PLAN, QUESTION, Question};
 
 /// Answers the question with this name.
@@ -31,27 +31,22 @@ pub async fn order(call: &Call, route: &str) -> Answer {
     let body = call.raw_body().to_vec();
     let order = aside(body.len(), move || serde_json::from_slice(&body)).await?;
     let order: Order = order.map_err(|error| Error::malformed(error.to_string()))?;
-    let is_about = |takes: fn(&Change) -> bool| order.changes.first().is_some_and(takes);
     match route {
         PLAN => {
-            let plan = if is_about(words::volumes::takes) {
-                volumes::plan(call, order).await
-            } else if is_about(words::routing::takes) {
-                routing::plan(call, order).await
-            } else {
-                apps::plan(call, order).await
+            let plan = match order.noun() {
+                Noun::Volumes => volumes::plan(call, order).await,
+                Noun::Routing => routing::plan(call, order).await,
+                Noun::Apps | Noun::Jobs => apps::plan(call, order).await,
             };
             // A plan's line would look like that of a real change.
             call.caller.audit_only_refusals();
             Ok(Json(plan?).into_response())
         }
         APPLY => {
-            let outcome = if is_about(words::volumes::takes) {
-                volumes::apply(call, order).await
-            } else if is_about(words::routing::takes) {
-                routing::apply(call, order).await
-            } else {
-                apps::apply(call, order).await
+            let outcome = match order.noun() {
+                Noun::Volumes => volumes::apply(call, order).await,
+                Noun::Routing => routing::apply(call, order).await,
+                Noun::Apps | Noun::Jobs => apps::apply(call, order).await,
             };
             Ok(Json(outcome?).into_response())
         }
