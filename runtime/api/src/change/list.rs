@@ -61,6 +61,15 @@ impl Change {
 }
 
 impl Planned {
+    /// The preview of an order: that of its only change, or else that of its list.
+    #[must_use]
+    pub fn of_order(parts: Vec<Planned>) -> Planned {
+        match <[Planned; 1]>::try_from(parts) {
+            Ok([only]) => only,
+            Err(parts) => Planned::of_parts(parts),
+        }
+    }
+
     /// The preview of a list. Each part's `expect` is the basis of the whole plan.
     #[must_use]
     pub fn of_parts(parts: Vec<Planned>) -> Planned {
@@ -120,6 +129,15 @@ impl Planned {
 }
 
 impl Done {
+    /// The result of an order: that of its only change, or else that of its list.
+    #[must_use]
+    pub fn of_order(parts: Vec<Done>) -> Done {
+        match <[Done; 1]>::try_from(parts) {
+            Ok([only]) => only,
+            Err(parts) => Done::of_parts(parts),
+        }
+    }
+
     /// The result of a list.
     #[must_use]
     pub fn of_parts(parts: Vec<Done>) -> Done {

@@ -151,10 +151,7 @@ fn change(order: &Order, applies: bool) -> Result<Reply, Reply> {
     if order.basis.as_ref().is_some_and(|basis| basis != BASIS) {
         return Ok(ok(&Outcome::Unconfirmed(plan)));
     }
-    let done = match <[Done; 1]>::try_from(results) {
-        Ok([only]) => only,
-        Err(results) => Done::of_parts(results),
-    };
+    let done = Done::of_order(results);
     Ok(ok(&Outcome::Applied(Box::new(done))))
 }
 

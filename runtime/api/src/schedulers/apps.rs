@@ -399,7 +399,8 @@ impl AppDetail {
 }
 
 /// An app's id with its leading slash.
-pub(crate) fn absolute(id: &str) -> String {
+#[must_use]
+pub fn absolute(id: &str) -> String {
     format!("/{}", id.trim_matches('/'))
 }
 

@@ -39,7 +39,7 @@ pub mod volumes;
 pub(crate) use absent::{AbsentScheduler, absent_schedulers, are_overdue, is_early};
 pub use apps::{
     App, AppDetail, AppsReport, Check, Failure, Hint, Instance, InstanceIdentity, LastRun,
-    Progress, Service,
+    Progress, Service, absolute,
 };
 pub use calendar::{Calendar, CalendarRow, SLOTS};
 pub use connection::{Api, Call, Calls, Connection, Reply, Scheduler};
@@ -71,7 +71,6 @@ pub use volumes::{
 
 pub(crate) use crate::answer::Stop;
 pub(crate) use crate::text::counted;
-pub(crate) use apps::absolute;
 pub(crate) use calendar::calendar;
 pub(crate) use definitions::definition_at;
 pub(crate) use deployments::deployments;

@@ -12,6 +12,7 @@ use super::{Call, Connection, Reply, Stop, with_query};
 use crate::change::{Change, Done, Noun, words};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use tepui_workload::{Basis, KeyError, RequestKey};
 
 /// The start of every path.
 pub const PREFIX: &str = "/tepui/v1/";
@@ -63,6 +64,30 @@ impl Order {
     #[must_use]
     pub fn noun(&self) -> Noun {
         self.changes.first().map_or(Noun::Apps, Change::noun)
+    }
+
+    /// The basis that must still hold. A text that is no basis matches no plan, so its sender gets
+    /// the current one.
+    #[must_use]
+    pub fn confirmed_basis(&self) -> Option<Basis> {
+        let text = self.basis.as_ref()?;
+        Some(text.parse().unwrap_or_else(|_| Basis::of(text)))
+    }
+
+    /// The key, with a fingerprint of the changes and of the options that apply to them. `caller`
+    /// is the authenticated name, if there is one.
+    pub fn request_key(&self, caller: Option<&str>) -> Result<Option<RequestKey>, KeyError> {
+        let Some(text) = &self.key else {
+            return Ok(None);
+        };
+        let request = match (&self.changes[..], self.noun()) {
+            // The scheduler stores the fingerprint, so it must not depend on a credential.
+            ([Change::EnableBackups(place)], _) => json(&(&place.url, place.take_over)),
+            (changes, Noun::Apps) => json(&(changes, self.force, &self.start_empty)),
+            (changes, Noun::Volumes) => json(&(changes, self.force)),
+            (changes, Noun::Jobs | Noun::Routing) => json(&changes),
+        };
+        RequestKey::new(caller.unwrap_or_default(), text, request.as_bytes()).map(Some)
     }
 }
 

@@ -1,5 +1,7 @@
 //! Helpers for commands that confirm a change, apply it, and then wait for its result.
 
+pub use tepui_api::schedulers::absolute;
+
 use super::{Consent, agree, description, would};
 use crate::failure::{Failure, code};
 use crate::session::Session;
@@ -88,9 +90,4 @@ pub fn done(session: &mut Session<'_, '_>, consent: Consent, text: &str) -> Resu
         false => plain(text),
     };
     session.say(format_args!("{text}"))
-}
-
-/// Normalizes an app's id to its absolute form.
-pub fn absolute(app: &str) -> String {
-    format!("/{}", app.trim_matches('/'))
 }

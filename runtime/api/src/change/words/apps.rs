@@ -11,36 +11,30 @@ use crate::change::differences::in_words;
 use crate::change::{Change, Done, NAMED, Planned, REPLACES, fit};
 use crate::query::start;
 use crate::schedulers::protocol::Order;
-use crate::schedulers::{Connection, FailedDeployment, Scheduler, absolute, short_version};
+use crate::schedulers::{FailedDeployment, Scheduler, absolute, short_version};
 use crate::text::{command, counted};
 use crate::time::Moment;
-
-pub(super) fn preview(order: &Order, plan: &Plan, to: &Connection<'_>) -> Planned {
-    describe(order, plan, to.scheduler(), to.now())
-}
 
 /// The preview of an order, without a capacity verdict.
 #[must_use]
 pub fn describe(order: &Order, plan: &Plan, scheduler: &Scheduler, now: Moment) -> Planned {
     let parts = order.changes.iter().zip(&plan.parts);
     let parts = parts.map(|(change, part)| Wording { change, part, plan }.preview(scheduler, now));
-    match <[Planned; 1]>::try_from(Vec::from_iter(parts)) {
-        Ok([only]) => only,
-        Err(parts) => Planned::of_parts(parts),
-    }
+    Planned::of_order(parts.collect())
 }
 
 /// The result of an order that was applied as `plan` says.
 #[must_use]
 pub fn done(order: &Order, plan: &Plan, started: Option<&Started>) -> Done {
     let parts = order.changes.iter().zip(&plan.parts);
-    whole(parts.map(|(change, part)| Wording { change, part, plan }.done(started)))
+    let parts = parts.map(|(change, part)| Wording { change, part, plan }.done(started));
+    Done::of_order(parts.collect())
 }
 
 /// The result of an order that repeats an applied one. `apps` are those that its deployment awaits.
 #[must_use]
 pub fn repeated(order: &Order, started: Option<&Started>, apps: &[String]) -> Done {
-    whole(order.changes.iter().map(|change| {
+    let parts = order.changes.iter().map(|change| {
         let below = format!("{}/", absolute(change.name()).trim_end_matches('/'));
         let is_only = order.changes.len() == 1;
         let is_own = |app: &&String| is_only || format!("{app}/").starts_with(&below);
@@ -53,14 +47,8 @@ pub fn repeated(order: &Order, started: Option<&Started>, apps: &[String]) -> Do
             repeated: true,
             ..Done::default()
         }
-    }))
-}
-
-fn whole(parts: impl Iterator<Item = Done>) -> Done {
-    match <[Done; 1]>::try_from(Vec::from_iter(parts)) {
-        Ok([only]) => only,
-        Err(parts) => Done::of_parts(parts),
-    }
+    });
+    Done::of_order(parts.collect())
 }
 
 /// One change, with its part of the plan.

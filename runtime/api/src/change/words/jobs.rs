@@ -123,10 +123,7 @@ pub(super) fn preview(order: &Order, plan: &Plan, to: &Connection<'_>) -> Planne
         planned.preview.expect.clone_from(&plan.basis);
         parts.push(planned);
     }
-    match <[Planned; 1]>::try_from(parts) {
-        Ok([only]) => only,
-        Err(parts) => Planned::of_parts(parts),
-    }
+    Planned::of_order(parts)
 }
 
 fn of_part(change: &Change, part: &Part, to: &Connection<'_>) -> Planned {

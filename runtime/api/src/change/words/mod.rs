@@ -12,9 +12,9 @@ use crate::schedulers::protocol::{Order, Plan};
 /// The preview of `order`. Its `expect` is the plan's basis.
 pub(crate) fn preview(order: &Order, plan: &Plan, to: &Connection<'_>) -> Planned {
     match plan {
-        Plan::Apps(plan) => apps::preview(order, plan, to),
+        Plan::Apps(plan) => apps::describe(order, plan, to.scheduler(), to.now()),
         Plan::Jobs(plan) => jobs::preview(order, plan, to),
-        Plan::Routing(plan) => routing::preview(order, plan, to),
+        Plan::Routing(plan) => routing::preview(order, plan),
         Plan::Volumes(plan) => volumes::preview(order, plan, to),
     }
 }

@@ -3,7 +3,6 @@
 use crate::change::setup::{BalancerSettings, NetworkSettings};
 use crate::change::{Change, Done, Planned};
 use crate::query::start;
-use crate::schedulers::Connection;
 use crate::schedulers::protocol::Order;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -35,7 +34,7 @@ fn disruptive(title: &str, effects: &[&str]) -> Planned {
     planned
 }
 
-pub(super) fn preview(order: &Order, plan: &Plan, _to: &Connection<'_>) -> Planned {
+pub(super) fn preview(order: &Order, plan: &Plan) -> Planned {
     let mut planned = describe(&order.changes[0], &plan.effect);
     planned.preview.button = String::from("Apply");
     planned.preview.expect.clone_from(&plan.basis);

@@ -17,7 +17,6 @@ use tepui_jobs::{
     Calendar, Definition, Error, Intent, Job, JobName, Orphans, Prerequisites, QueueChange,
 };
 use tepui_queue::{Request as ToQueue, SubmissionId};
-use tepui_workload::{Basis, RequestKey};
 
 /// An order, and what it asks of the scheduler.
 pub struct ReadOrder {
@@ -156,18 +155,8 @@ pub async fn apply(api: &Api, read: ReadOrder) -> Result<Outcome, Refusal> {
         wish,
         defined,
     } = read;
-    // A text that is no basis matches no plan, so its sender gets the current one.
-    let parse = |text: &String| text.parse().unwrap_or_else(|_| Basis::of(text));
-    let basis = order.basis.as_ref().map(parse);
-    let key = match &order.key {
-        Some(text) => {
-            let sent = serde_json::to_vec(&order.changes).expect("it was read from JSON");
-            let caller = api.caller.name().unwrap_or_default();
-            Some(RequestKey::new(caller, text, &sent).map_err(Error::Key)?)
-        }
-        None => None,
-    };
-    let applied = api.apply(wish, basis, key).await?;
+    let key = order.request_key(api.caller.name()).map_err(Error::Key)?;
+    let applied = api.apply(wish, order.confirmed_basis(), key).await?;
     let result = match applied.answer {
         Ok(result) => result,
         Err(Error::Stale(plan)) => {
@@ -191,12 +180,7 @@ pub async fn apply(api: &Api, read: ReadOrder) -> Result<Outcome, Refusal> {
         part.repeated |= applied.is_repeated;
         parts.push(part);
     }
-    Ok(Outcome::Applied(Box::new(
-        match <[Done; 1]>::try_from(parts) {
-            Ok([only]) => only,
-            Err(parts) => Done::of_parts(parts),
-        },
-    )))
+    Ok(Outcome::Applied(Box::new(Done::of_order(parts))))
 }
 
 fn done(change: &Change, mut subject: Subject, result: tepui_jobs::Done) -> Result<Done, Refusal> {

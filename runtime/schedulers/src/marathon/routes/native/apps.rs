@@ -41,13 +41,13 @@ enum Prepared {
 }
 
 pub async fn apply(call: &Call, order: Order) -> Result<Outcome, Error> {
-    let key = request_key(call, &order)?;
-    let basis = order.basis.clone();
+    let key = order.request_key(call.caller.name());
+    let key = key.map_err(Rejected::Key)?;
+    let basis = order.confirmed_basis();
     let (order, parsed) = ParsedOrder::of(call, order).await?;
     let author = call.author();
-    let prepare = move |services: &Services, now| {
-        prepare(services, now, &author, parsed, basis.as_deref(), key)
-    };
+    let prepare =
+        move |services: &Services, now| prepare(services, now, &author, parsed, basis, key);
     let prepared = call.in_one_step(prepare).await;
     let (prepared, answer) = prepared.map_err(|error| in_words(error, &order))?;
     let applied = match answer {
@@ -97,7 +97,7 @@ fn prepare(
     now: Now,
     author: &Author,
     parsed: ParsedOrder,
-    basis: Option<&str>,
+    basis: Option<Basis>,
     key: Option<RequestKey>,
 ) -> Result<(Prepared, Option<Request>), Error> {
     // The first request may have removed what the order names, so the key comes first.
@@ -123,22 +123,8 @@ fn prepare(
         .iter()
         .flat_map(|one| &one.data.unconfirmed);
     let is_confirmed = needs_order.all(|owner| intent.start_empty.contains(owner));
-    let request = match basis.map(str::parse::<Basis>).transpose() {
-        Ok(basis) if is_confirmed => Some(author.request(intent, basis, key)),
-        // No plan has a basis that cannot be read.
-        _ => None,
-    };
+    let request = is_confirmed.then(|| author.request(intent, basis, key));
     Ok((Prepared::Planned(Box::new(facts)), request))
-}
-
-fn request_key(call: &Call, order: &Order) -> Result<Option<RequestKey>, Error> {
-    let Some(text) = &order.key else {
-        return Ok(None);
-    };
-    let request = serde_json::to_vec(&(&order.changes, order.force, &order.start_empty));
-    let request = request.expect("an order was read from JSON");
-    let key = RequestKey::new(call.caller.name().unwrap_or_default(), text, &request);
-    Ok(Some(key.map_err(Rejected::Key)?))
 }
 
 fn repeated(order: &Order, receipt: &Receipt) -> Done {

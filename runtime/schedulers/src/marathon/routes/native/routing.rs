@@ -19,7 +19,6 @@ use tepui_api::schedulers::protocol::{Order, Outcome, Plan, Question};
 use tepui_apps::{Effect, SetupChange};
 use tepui_core::access::{Action, Object};
 use tepui_restic::api::Open;
-use tepui_workload::{Basis, RequestKey};
 
 /// Answers the question with this name, if it belongs here.
 pub async fn answer(call: &Call, name: &str) -> Result<Option<Response>, Error> {
@@ -103,18 +102,6 @@ fn pending(call: &Call, change: Change) -> Result<Pending, Error> {
     }))
 }
 
-fn key(call: &Call, text: &str, change: &Change) -> Result<RequestKey, Error> {
-    // The scheduler stores a fingerprint of the request, which must not depend on a credential.
-    let mut request = change.clone();
-    if let Change::EnableBackups(settings) = &mut request {
-        settings.credentials.clear();
-        settings.recovery_key = None;
-    }
-    let caller = call.caller.name().unwrap_or_default();
-    let key = RequestKey::new(caller, text, json!(request).to_string().as_bytes());
-    key.map_err(|error| Error::bad_request(error.to_string()))
-}
-
 /// Turns Marathon's list of invalid fields into one message, because there is no definition in
 /// which a reader could find their paths. The command needs the field with the CA's terms.
 fn in_one_message(error: Error) -> Error {
@@ -147,14 +134,9 @@ pub async fn plan(call: &Call, order: Order) -> Result<Plan, Error> {
 pub async fn apply(call: &Call, order: Order) -> Result<Outcome, Error> {
     let change = only_change(&order)?;
     let pending = pending(call, change.clone()).map_err(in_one_message)?;
-    let key = order.key.as_deref().map(|text| key(call, text, change));
-    let outcome = match order.basis.as_deref().map(str::parse::<Basis>).transpose() {
-        Ok(basis) => setup::apply(call, pending, basis, key.transpose()?).await,
-        // No plan has such a basis.
-        Err(_) => {
-            (setup::plan(call, &pending).await).map(|plan| setup::Outcome::Stale(plan.into()))
-        }
-    };
+    let key = order.request_key(call.caller.name());
+    let key = key.map_err(|error| Error::bad_request(error.to_string()))?;
+    let outcome = setup::apply(call, pending, order.confirmed_basis(), key).await;
     let outcome = outcome.map_err(in_one_message)?;
     if !matches!(outcome, setup::Outcome::Applied) {
         call.caller.audit_only_refusals();

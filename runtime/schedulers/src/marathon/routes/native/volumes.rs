@@ -13,6 +13,7 @@ use axum::response::Response;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tepui_api::change::{Change, words};
+use tepui_api::schedulers::absolute;
 use tepui_api::schedulers::operations::{ListOperations, OperationData, ShowOperationData};
 use tepui_api::schedulers::protocol::{Order, Outcome, Plan, Question};
 use tepui_api::schedulers::storage::{ListBackups, ListVolumes, Listed};
@@ -25,7 +26,7 @@ use tepui_apps::{
 use tepui_core::access::Action;
 use tepui_core::ids::AgentId;
 use tepui_http::excerpt;
-use tepui_workload::{InvalidBasis, RequestKey};
+use tepui_workload::InvalidBasis;
 
 /// Answers the question with this name, if it belongs here.
 pub async fn answer(call: &Call, name: &str) -> Result<Option<Response>, Error> {
@@ -87,11 +88,12 @@ pub async fn apply(call: &Call, order: Order) -> Result<Outcome, Error> {
         Ok(Outcome::Applied(Box::new(done)))
     };
     let basis = order.basis.as_deref().map(str::parse).transpose();
+    let key = order.request_key(call.caller.name());
     let terms = Terms {
         force: order.force,
         dry_run: false,
         basis: basis.map_err(|why: InvalidBasis| Error::bad_request(why.to_string()))?,
-        key: request_key(call, &order)?,
+        key: key.map_err(Rejected::Key)?,
     };
     // The first request may have removed what the change names, so look the key up first.
     if let Some(key) = terms.key.clone() {
@@ -111,16 +113,6 @@ pub async fn apply(call: &Call, order: Order) -> Result<Outcome, Error> {
         }
         Err(why) => Err(refusal(why)),
     }
-}
-
-fn request_key(call: &Call, order: &Order) -> Result<Option<RequestKey>, Error> {
-    let Some(text) = &order.key else {
-        return Ok(None);
-    };
-    let request = serde_json::json!([order.changes, order.force]).to_string();
-    let caller = call.caller.name().unwrap_or_default();
-    let key = RequestKey::new(caller, text, request.as_bytes());
-    Ok(Some(key.map_err(Rejected::Key)?))
 }
 
 /// The order's change. An operation without an id gets one, which a repeated order shares.
@@ -159,7 +151,7 @@ fn ids<'a>(all: impl IntoIterator<Item = &'a str>) -> BTreeSet<Arc<str>> {
 
 /// The app or the named volume of a change, if the caller has the permission on it.
 fn owner(call: &Call, change: &Change, action: Action) -> Result<PathId, Error> {
-    let name = format!("/{}", change.name().trim_matches('/'));
+    let name = absolute(change.name());
     let id = match change.is_of_named_volume() {
         true => volume_id(&name)?,
         false => existing("App", &name)?,
