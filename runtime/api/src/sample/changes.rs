@@ -2,8 +2,8 @@
 
 use super::{ok, ordered, refused};
 use crate::change::words::apps::{
-    self as words, DefinedVolume, EarlierData, Effect, EmptyData, LeftData, Owner, Pace, Part,
-    Remark, Started, Subject, VolumeChange,
+    self as words, DefinedVolume, EarlierData, Effect, EmptyData, LeftData, Pace, Part, Remark,
+    Started, Subject, VolumeChange,
 };
 use crate::change::{Change, Noun, differences};
 use crate::schedulers::definitions::ShowDefinition;
@@ -13,7 +13,7 @@ use crate::schedulers::{
     short_version,
 };
 use serde_json::{Value, json};
-use tepui_apps::DataFate;
+use tepui_apps::{DataFate, PathId};
 
 const VERSION: &str = "2026-12-17T13:58:00.000Z";
 const EARLIER: &str = "2026-12-09T09:30:00.000Z";
@@ -55,7 +55,7 @@ fn respond(call: &Call, complete: fn(&Change, &mut Part)) -> Option<Reply> {
 fn outcome(order: &Order, plan: words::Plan) -> Outcome {
     let mut empty = plan.parts.iter().flat_map(|part| &part.data.empty);
     let lacks_order =
-        empty.any(|empty| empty.needs_order && !order.start_empty.contains(&empty.owner.name));
+        empty.any(|empty| empty.needs_order && !order.start_empty.contains(&empty.owner.shown()));
     if lacks_order || order.basis.as_ref().is_some_and(|basis| basis != BASIS) {
         return Outcome::Unconfirmed(Plan::Apps(Box::new(plan)));
     }
@@ -255,9 +255,9 @@ fn of_deployment(change: &Change) -> Result<Part, Reply> {
 }
 
 fn add_named_volumes(change: &Change, part: &mut Part) {
-    let owner = |name: &str| Owner {
-        name: name.into(),
-        is_named_volume: name.starts_with("/shop/"),
+    let owner = |name: &str| match name.starts_with("/shop/") {
+        true => PathId::of_volume_name(name).expect("it is valid"),
+        false => PathId::parse(name).expect("it is valid"),
     };
     let empty = |name: &str, earlier| EmptyData {
         owner: owner(name),
@@ -271,7 +271,7 @@ fn add_named_volumes(change: &Change, part: &mut Part) {
     };
     let data = &mut part.data;
     match (change, &*absolute(change.name())) {
-        (Change::Destroy { .. }, "/shop/web") => data.staying.push(String::from("/shop/data")),
+        (Change::Destroy { .. }, "/shop/web") => data.staying.push(owner("/shop/data")),
         (Change::PutGroup { .. }, "/shop") => {
             let hint = "/shop/files: first run `tepui volumes rename /shop/data /shop/files`.";
             part.hints.push(hint.into());
@@ -288,12 +288,12 @@ fn add_named_volumes(change: &Change, part: &mut Part) {
             data.empty.push(empty("/shop/files", None));
         }
         (Change::PutApp { .. }, "/shop/new") => {
-            let earlier = EarlierData::Unused(String::from("/shop/old"));
+            let earlier = EarlierData::Unused(owner("/shop/old"));
             data.empty.push(empty("/shop/new", Some(earlier)));
         }
         (Change::PutApp { .. }, "/new") => {
             let earlier = EarlierData::Kept {
-                app: String::from("/old"),
+                app: owner("/old"),
                 id: String::from("v-2"),
             };
             data.empty.push(empty("/new", Some(earlier)));

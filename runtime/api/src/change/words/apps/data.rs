@@ -1,7 +1,8 @@
 //! Says which data a change leaves behind, and which volumes start empty.
 
-use super::plan::{Data, DefinedVolume, EarlierData, EmptyData, LeftData, Owner, VolumeChange};
+use super::plan::{Data, DefinedVolume, EarlierData, EmptyData, LeftData, VolumeChange};
 use crate::act::Preview;
+use crate::change::words::shown;
 use crate::change::{NAMED, Planned};
 use crate::query::start;
 use crate::schedulers::named_volumes::size;
@@ -9,7 +10,7 @@ use crate::schedulers::rollout::seconds;
 use crate::text::command;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use tepui_apps::DataFate;
+use tepui_apps::{DataFate, PathId};
 
 /// The maximum number of volumes that a preview names in each of its lists.
 const VOLUMES_MAX: usize = 100;
@@ -67,37 +68,33 @@ pub(super) fn describe(planned: &mut Planned, data: &Data, wipes: bool) {
         planned.preview.effects.push(text);
     }
     let doubtful = data.empty.iter().filter(|empty| empty.needs_order);
-    let owners = doubtful.map(|empty| start(&empty.owner.name, 300).to_string());
+    let owners = doubtful.map(|empty| shown(&empty.owner));
     // The scheduler refuses the change if there are more.
     planned.preview.needs_order = owners.take(VOLUMES_MAX).collect();
     let even = if wipes { ", even with --wipe" } else { "" };
-    for name in data.staying.iter().take(VOLUMES_MAX) {
-        let owner = Owner {
-            name: name.clone(),
-            is_named_volume: true,
-        };
-        let subject = subject(&owner);
+    for owner in data.staying.iter().take(VOLUMES_MAX) {
+        let subject = subject(owner);
         let text = format!("{subject} belongs to its group, and keeps its data{even}.");
-        say(planned, &owner, "stays", text);
+        say(planned, owner, "stays", text);
     }
     for empty in data.empty.iter().take(VOLUMES_MAX) {
         say_earlier_data(planned, empty);
     }
 }
 
-fn say(planned: &mut Planned, owner: &Owner, effect: &str, text: String) {
+fn say(planned: &mut Planned, owner: &PathId, effect: &str, text: String) {
     planned.preview.effects.push(text.clone());
     planned.data.push(DataEffect {
-        owner: start(&owner.name, 300).to_string(),
-        named: owner.is_named_volume,
+        owner: shown(owner),
+        named: owner.is_named_volume(),
         effect: effect.to_string(),
         text,
     });
 }
 
-fn subject(owner: &Owner) -> String {
-    let of = if owner.is_named_volume { "" } else { "of " };
-    format!("The volume {of}{}", start(&owner.name, 300))
+fn subject(owner: &PathId) -> String {
+    let of = if owner.is_named_volume() { "" } else { "of " };
+    format!("The volume {of}{}", shown(owner))
 }
 
 /// Lists some words after `preposition`, with a leading space. Empty without any word.
@@ -113,15 +110,15 @@ fn listed(preposition: &str, words: &[String]) -> String {
 
 fn definition_text(volume: &DefinedVolume) -> String {
     let name = start(&volume.name, 300);
-    let shown = |mib: Option<u64>| mib.map_or("no size".into(), size);
+    let in_words = |mib: Option<u64>| mib.map_or("no size".into(), size);
     match volume.change {
-        VolumeChange::Add(mib) => format!("Adds the volume {name} ({}).", shown(mib)),
+        VolumeChange::Add(mib) => format!("Adds the volume {name} ({}).", in_words(mib)),
         VolumeChange::Remove => format!("Removes the volume {name} from its group."),
         VolumeChange::Change { from, to } if from == to => {
             format!("Changes the settings of the volume {name}.")
         }
         VolumeChange::Change { from, to } => {
-            let [from, to] = [from, to].map(shown);
+            let [from, to] = [from, to].map(in_words);
             format!("Changes the volume {name} from {from} to {to}.")
         }
     }
@@ -133,7 +130,7 @@ fn left_text(left: &LeftData) -> String {
     let fate = match left.fate {
         DataFate::Deleted => return format!("{volume} is removed. Its data is DELETED."),
         DataFate::StaysDefined => String::from("It stays in its group, with its data."),
-        DataFate::KeptIndefinitely if left.owner.is_named_volume => {
+        DataFate::KeptIndefinitely if left.owner.is_named_volume() => {
             String::from("It stays unused until you wipe it, or define it again.")
         }
         DataFate::KeptIndefinitely => String::from("It is kept until you wipe it."),
@@ -143,21 +140,21 @@ fn left_text(left: &LeftData) -> String {
 }
 
 fn say_earlier_data(planned: &mut Planned, empty: &EmptyData) {
-    let new = start(&empty.owner.name, 300);
-    let (old, text) = match &empty.earlier {
+    let new = &*shown(&empty.owner);
+    let (owner, text) = match &empty.earlier {
         None => return,
-        Some(EarlierData::Unused(old)) => {
-            let old = start(old, 300);
+        Some(EarlierData::Unused(owner)) => {
+            let old = &*shown(owner);
             let rename = command(["volumes", "rename", old, new]);
             let text = format!(
                 "The volume {old} is unused. To keep using its data, run `{rename}` before you \
                  define {new}."
             );
-            (old, text)
+            (owner, text)
         }
-        Some(EarlierData::Kept { app, id }) => {
-            let app = start(app, 300);
-            let remedy = if app == new && !empty.owner.is_named_volume {
+        Some(EarlierData::Kept { app: owner, id }) => {
+            let app = &*shown(owner);
+            let remedy = if *owner == empty.owner {
                 format!("`{}`", command(["volumes", "undelete", app]))
             } else {
                 let save = command(["volumes", "save", start(id, 300), "data.tar"]);
@@ -167,23 +164,16 @@ fn say_earlier_data(planned: &mut Planned, empty: &EmptyData) {
             let text = format!(
                 "{app} has a kept volume with the same path. To use its data, run {remedy}."
             );
-            (app, text)
+            (owner, text)
         }
     };
-    let owner = Owner {
-        name: old.to_string(),
-        is_named_volume: matches!(empty.earlier, Some(EarlierData::Unused(_))),
-    };
-    say(planned, &owner, "earlier-data", text);
+    say(planned, owner, "earlier-data", text);
 }
 
 #[test]
 fn deleted_data_is_not_called_left_behind() {
     let left = LeftData {
-        owner: Owner {
-            name: String::from("/db"),
-            is_named_volume: false,
-        },
+        owner: PathId::parse("/db").unwrap(),
         paths: vec![String::from("/data")],
         hosts: vec![String::from("one")],
         fate: DataFate::Deleted,

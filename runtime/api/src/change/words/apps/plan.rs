@@ -3,6 +3,7 @@
 use crate::change::differences::Setting;
 use crate::schedulers::{FailedDeployment, StepApp};
 use serde::{Deserialize, Serialize};
+use tepui_apps::{DataFate, PathId};
 
 /// What an order would do.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -154,14 +155,7 @@ pub struct Data {
     pub left: Vec<LeftData>,
     pub empty: Vec<EmptyData>,
     /// The named volumes that a destroyed app has mounted.
-    pub staying: Vec<String>,
-}
-
-/// A named volume, or an app with its own volumes.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Owner {
-    pub name: String,
-    pub is_named_volume: bool,
+    pub staying: Vec<PathId>,
 }
 
 /// A named volume that a change adds to its group, changes or removes.
@@ -182,16 +176,18 @@ pub enum VolumeChange {
 /// Data that its apps no longer use after a change.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LeftData {
-    pub owner: Owner,
+    /// The named volume, or the app whose own volumes these are.
+    pub owner: PathId,
     pub paths: Vec<String>,
     pub hosts: Vec<String>,
-    pub fate: tepui_apps::DataFate,
+    pub fate: DataFate,
 }
 
 /// A volume without data that a change defines or mounts.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct EmptyData {
-    pub owner: Owner,
+    /// The named volume, or the app whose own volumes these are.
+    pub owner: PathId,
     pub paths: Vec<String>,
     /// Whether the change is refused unless the order's `start_empty` names the owner.
     pub needs_order: bool,
@@ -202,9 +198,9 @@ pub struct EmptyData {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum EarlierData {
     /// An unused named volume of the same group.
-    Unused(String),
+    Unused(PathId),
     /// A kept volume with the same paths.
-    Kept { app: String, id: String },
+    Kept { app: PathId, id: String },
 }
 
 /// The deployment that an applied order has started or continued.

@@ -1,6 +1,7 @@
 //! Words the plans of operations, and the replacement of a volume.
 
 use super::{LISTED_MAX, Words};
+use crate::change::words::shown;
 use crate::change::{Change, NAMED, Planned};
 use crate::query::start;
 use crate::schedulers::storage::{Backup, place};
@@ -15,10 +16,6 @@ use tepui_core::procedure::Kind;
 const DAY_SECONDS: u64 = 24 * 3600;
 
 const JOBS_WAIT: &str = "It waits for running jobs that mount the data, and new runs wait for it.";
-
-fn shown(id: &PathId) -> String {
-    start(&id.shown(), 300).to_string()
-}
 
 fn listed<'a>(ids: impl ExactSizeIterator<Item = &'a PathId>) -> String {
     let more = ids.len().saturating_sub(LISTED_MAX);

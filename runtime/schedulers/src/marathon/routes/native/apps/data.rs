@@ -3,7 +3,7 @@
 use crate::marathon::routes::rights::sees;
 use std::collections::BTreeSet;
 use tepui_api::change::words::apps::{
-    DefinedVolume, EarlierData, EmptyData, LeftData, Owner, Part, Remark, VolumeChange,
+    DefinedVolume, EarlierData, EmptyData, LeftData, Part, Remark, VolumeChange,
 };
 use tepui_api::schedulers::named_volumes::group_of;
 use tepui_apps::{
@@ -59,7 +59,7 @@ impl Earlier {
         if empty.owner.is_named_volume()
             && let Some(id) = unused.find(|id| is_near(id) && !is_defined(id))
         {
-            return Some(EarlierData::Unused(id.shown()));
+            return Some(EarlierData::Unused(id.clone()));
         }
         let similar = self.detached.iter().filter(|view| {
             let app = &view.definition.app;
@@ -73,7 +73,7 @@ impl Earlier {
         let found =
             similar.max_by_key(|view| (view.definition.app.id.as_str() == name, view.kept))?;
         Some(EarlierData::Kept {
-            app: found.definition.app.id.to_string(),
+            app: found.definition.app.id.clone(),
             id: found.key.to_string(),
         })
     }
@@ -106,7 +106,7 @@ impl Earlier {
             0 => {}
             count => part.remarks.push(Remark::ReplacedVolumesStay(count)),
         }
-        part.data.staying = app.mounted_volumes().iter().map(PathId::shown).collect();
+        part.data.staying = app.mounted_volumes().into_iter().collect();
     }
 }
 
@@ -119,13 +119,6 @@ fn has_same_paths(kept: &App, empty: &EmptyVolume) -> bool {
     let volumes = kept.persistent_volumes();
     let old = BTreeSet::from_iter(volumes.iter().map(|(path, _)| end(path)));
     !old.is_empty() && old == empty.paths.iter().map(|path| end(path)).collect()
-}
-
-fn owner(id: &PathId) -> Owner {
-    Owner {
-        name: id.shown(),
-        is_named_volume: id.is_named_volume(),
-    }
 }
 
 /// Adds each effect on data to the part that `index_of` returns for its owner.
@@ -152,7 +145,7 @@ pub fn add(
     for left in &data.left_behind {
         let hosts = BTreeSet::from_iter(left.copies.iter().map(|(_, host)| host));
         parts[index_of(left.owner.id())].data.left.push(LeftData {
-            owner: owner(left.owner.id()),
+            owner: left.owner.id().clone(),
             paths: left.paths.iter().cloned().collect(),
             hosts: hosts.into_iter().cloned().collect(),
             fate: left.fate,
@@ -163,7 +156,7 @@ pub fn add(
         // The scheduler's hints already explain a rename within this change.
         let is_searched = index < SEARCHED_MAX && !renamed.contains(&empty.owner);
         parts[index_of(&empty.owner)].data.empty.push(EmptyData {
-            owner: owner(&empty.owner),
+            owner: empty.owner.clone(),
             paths: empty.paths.iter().cloned().collect(),
             needs_order: data.unconfirmed.contains(&empty.owner),
             earlier: is_searched.then(|| earlier.find(empty, changed)).flatten(),
