@@ -16,19 +16,26 @@ use tepui_workload::TaskSpec;
 
 /// Fails with `denial` unless `rights` allow its action on its object.
 fn require(rights: &Rights, denial: Denial) -> Result<(), Error> {
-    if rights.allows(denial.action(), &Object::app(&denial.object())) {
+    let is_allowed = match denial {
+        Denial::Hidden(_) => false,
+        Denial::Setup => rights.allows(denial.action(), &Object::CLUSTER),
+        _ => rights.allows(denial.action(), &Object::app(&denial.object())),
+    };
+    if is_allowed {
         Ok(())
     } else {
         Err(Error::Denied(denial))
     }
 }
 
-/// Checks an app that the caller has not named, and must not learn about from the refusal.
-fn require_unnamed(rights: &Rights, id: &PathId) -> Result<(), Error> {
-    if !rights.allows(Action::ViewApps, &Object::app(&id.guarded_name())) {
-        return Err(Error::Denied(Denial::Hidden(id.clone())));
+/// The permission to change an app that the caller has not named, and must not learn about from
+/// the refusal.
+fn of_unnamed(rights: &Rights, id: &PathId) -> Denial {
+    if rights.allows(Action::ViewApps, &Object::app(&id.guarded_name())) {
+        Denial::Update(id.clone())
+    } else {
+        Denial::Hidden(id.clone())
     }
-    require(rights, Denial::Update(id.clone()))
 }
 
 /// The host names in `labels`, each with the secret of its certificate. Unlike
@@ -51,55 +58,74 @@ impl Services {
     /// Checks the ids in an intent. This runs first, so that no other error can reveal anything
     /// about other teams' apps.
     pub(super) fn permit_named(&self, intent: &Intent, rights: &Rights) -> Result<(), Error> {
+        let mut needed = self.named_permissions(intent, rights)?.into_iter();
+        needed.try_for_each(|denial| require(rights, denial))
+    }
+
+    /// The permissions that the ids in an intent need, each as the denial for a caller who lacks
+    /// it. A driver writes its audit lines from them. [`Denial::Hidden`] is always lacking.
+    ///
+    /// # Errors
+    /// If the intent names a deployment that does not exist.
+    pub fn named_permissions(
+        &self,
+        intent: &Intent,
+        rights: &Rights,
+    ) -> Result<Vec<Denial>, Error> {
+        let mut needed = Vec::new();
         for change in &intent.changes {
-            self.permit_change(change, rights)?;
+            needed.extend(self.named_by_change(change, rights)?);
         }
         match &intent.command {
             // The plan of a change of volumes begins with its own check.
-            None | Some(Command::Volumes(_)) => Ok(()),
+            None | Some(Command::Volumes(_)) => {}
             Some(Command::Control(id, _) | Command::Cancel(id)) => {
-                self.permit_deployment(id, rights)
+                needed.extend(self.named_by_deployment(id, rights)?);
             }
-            Some(Command::ResetDelay(id)) => require(rights, Denial::Kill(id.clone())),
-            Some(Command::Setup(_)) if rights.allows(Action::Administer, &Object::CLUSTER) => {
-                Ok(())
-            }
-            Some(Command::Setup(_)) => Err(Error::Denied(Denial::Setup)),
+            Some(Command::ResetDelay(id)) => needed.push(Denial::Kill(id.clone())),
+            Some(Command::Setup(_)) => needed.push(Denial::Setup),
         }
+        Ok(needed)
     }
 
-    fn permit_change(&self, change: &Change, rights: &Rights) -> Result<(), Error> {
-        let update = |id: &PathId| require(rights, Denial::Update(id.clone()));
-        match change {
-            Change::Apps { apps, .. } => apps.iter().try_for_each(|(id, _)| update(id)),
+    fn named_by_change(&self, change: &Change, rights: &Rights) -> Result<Vec<Denial>, Error> {
+        let update = |id: &PathId| Denial::Update(id.clone());
+        Ok(match change {
+            Change::Apps { apps, .. } => apps.iter().map(|(id, _)| update(id)).collect(),
             Change::DeleteApp(id)
             | Change::Restart(id)
             | Change::KillAndScale(Selection::Task(id, _) | Selection::App { id, .. }) => {
-                update(id)
+                vec![update(id)]
             }
             Change::KillAndScale(Selection::Tasks(ids)) => {
                 // An id in any other format matches no task, so there is nothing to check.
-                let mut apps = ids.iter().filter_map(PathId::of_task);
-                apps.try_for_each(|id| update(&id))
+                let apps = ids.iter().filter_map(PathId::of_task);
+                apps.map(Denial::Update).collect()
             }
-            Change::Group { group, .. } => require(rights, Denial::UpdateGroup(group.id.clone())),
+            Change::Group { group, .. } => vec![Denial::UpdateGroup(group.id.clone())],
             Change::ScaleGroup(id, _) | Change::RevertGroup(id, _) | Change::DeleteGroup(id) => {
-                require(rights, Denial::UpdateGroup(id.clone()))
+                vec![Denial::UpdateGroup(id.clone())]
             }
-            Change::Rollback(id) | Change::AutoRevert(id) => self.permit_deployment(id, rights),
+            Change::Rollback(id) | Change::AutoRevert(id) => {
+                self.named_by_deployment(id, rights)?
+            }
             Change::Attach { volumes, replace } => {
                 // The same holds for the key of a volume.
                 let keys = volumes.iter().chain(replace);
-                let mut owners = keys.filter_map(|key| PathId::of_volume(key));
-                owners.try_for_each(|id| require(rights, Denial::ManageData(id)))
+                let owners = keys.filter_map(|key| PathId::of_volume(key));
+                owners.map(Denial::ManageData).collect()
             }
-        }
+        })
     }
 
-    fn permit_deployment(&self, id: &DeploymentId, rights: &Rights) -> Result<(), Error> {
+    fn named_by_deployment(
+        &self,
+        id: &DeploymentId,
+        rights: &Rights,
+    ) -> Result<Vec<Denial>, Error> {
         let plan = self.deployments.plan(id)?;
-        let mut apps = plan.apps.iter();
-        apps.try_for_each(|app| require_unnamed(rights, &app.id))
+        let apps = plan.apps.iter();
+        Ok(apps.map(|app| of_unnamed(rights, &app.id)).collect())
     }
 
     /// Checks the permission for one thing that a change or a procedure affects, apart from what
@@ -114,7 +140,7 @@ impl Services {
                 outlines,
                 certificates,
             } => {
-                require_unnamed(rights, id)?;
+                require(rights, of_unnamed(rights, id))?;
                 for outline in outlines {
                     self.permit_host_names(id, outline, rights)?;
                 }

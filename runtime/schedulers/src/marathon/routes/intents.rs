@@ -11,8 +11,8 @@ use crate::rights::may_launch;
 use axum::http::StatusCode;
 use std::sync::Arc;
 use tepui_apps::{
-    Affected, Answer, App, Change, Changed, Command, Denial, DeploymentId, Error as Rejected,
-    Intent, PathId, Plan, Reply, Request, Selection, Services,
+    Affected, Answer, App, Change, Changed, Command, Denial, Error as Rejected, Intent, Plan,
+    Reply, Request, Services,
 };
 use tepui_core::access::{Action, Object, Rights};
 use tepui_core::time::Now;
@@ -134,54 +134,12 @@ impl Author {
     }
 
     fn audit_named(&self, services: &Services, intent: &Intent) -> Result<(), Error> {
-        for change in &intent.changes {
-            self.audit_change(services, change)?;
-        }
-        match &intent.command {
-            Some(Command::Control(id, _) | Command::Cancel(id)) => {
-                self.audit_deployment(services, id)
+        for denial in services.named_permissions(intent, self.rights())? {
+            // The usual refusal would name the app.
+            if matches!(denial, Denial::Hidden(_)) {
+                return Err(self.refusal(Rejected::Denied(denial)));
             }
-            Some(Command::ResetDelay(id)) => self.audit(Action::KillTasks, id.as_str()),
-            _ => Ok(()),
-        }
-    }
-
-    fn audit_change(&self, services: &Services, change: &Change) -> Result<(), Error> {
-        let app = |id: &PathId| self.audit(Action::UpdateApps, &id.guarded_name());
-        let group = |id: &PathId| self.audit(Action::UpdateApps, &id.guarded_members());
-        match change {
-            Change::Apps { apps, .. } => apps.iter().try_for_each(|(id, _)| app(id)),
-            Change::DeleteApp(id)
-            | Change::Restart(id)
-            | Change::KillAndScale(Selection::Task(id, _) | Selection::App { id, .. }) => app(id),
-            Change::KillAndScale(Selection::Tasks(ids)) => {
-                let mut apps = ids.iter().filter_map(PathId::of_task);
-                apps.try_for_each(|id| app(&id))
-            }
-            Change::Group { group: update, .. } => group(&update.id),
-            Change::ScaleGroup(id, _) | Change::RevertGroup(id, _) | Change::DeleteGroup(id) => {
-                group(id)
-            }
-            Change::Rollback(id) | Change::AutoRevert(id) => self.audit_deployment(services, id),
-            Change::Attach { volumes, replace } => {
-                volumes.iter().chain(replace).try_for_each(|key| {
-                    let unknown = || Error::unknown("Volume", tepui_http::excerpt(key));
-                    let owner = PathId::of_volume(key).ok_or_else(unknown)?;
-                    self.audit(Action::ManageData, &owner.guarded_name())
-                })
-            }
-        }
-    }
-
-    fn audit_deployment(&self, services: &Services, id: &DeploymentId) -> Result<(), Error> {
-        let mut all = services.deployments().into_iter();
-        let found = all.find(|view| view.deployment.id == *id);
-        let found = found.ok_or_else(|| Rejected::NoDeployment(id.clone()))?;
-        for app in &found.deployment.apps {
-            if !sees(&self.caller, &app.id) {
-                return Err(self.refusal(Rejected::Denied(Denial::Hidden(app.id.clone()))));
-            }
-            self.audit(Action::UpdateApps, app.id.as_str())?;
+            self.audit(denial.action(), &denial.object())?;
         }
         Ok(())
     }

@@ -249,6 +249,10 @@ pub async fn attach(call: &Call) -> Answer {
     let [volumes, replace] = lists.await?;
     let volumes = keys(call, volumes, Meant::Unattached).await?;
     let replace = keys(call, replace, Meant::Current).await?;
+    let mut all = volumes.iter().chain(&replace);
+    if let Some(key) = all.find(|key| PathId::of_volume(key).is_none()) {
+        return Err(Error::unknown("Volume", tepui_http::excerpt(key)));
+    }
     call.deploy(Change::Attach { volumes, replace }).await
 }
 
