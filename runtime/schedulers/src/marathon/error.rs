@@ -8,6 +8,7 @@ use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 use tepui_apps::{PathId, Problem, RefusalReason};
 use tepui_formats::marathon::{self, PROBLEMS_MAX, WrongType};
+use tepui_process::access::Forbidden;
 
 /// Why a request is refused.
 #[derive(Clone, Debug, PartialEq)]
@@ -93,6 +94,12 @@ impl From<marathon::Error> for Error {
             }
             marathon::Error::Invalid(problems) => Error::invalid(problems),
         }
+    }
+}
+
+impl From<Forbidden> for Error {
+    fn from(refusal: Forbidden) -> Error {
+        Error::new(StatusCode::FORBIDDEN, refusal.message)
     }
 }
 

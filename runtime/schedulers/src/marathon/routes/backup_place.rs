@@ -16,7 +16,6 @@ use std::time::Duration;
 use tepui_api::schedulers::Report;
 use tepui_api::schedulers::network::{BackupPlace, PendingRestore};
 use tepui_apps::{PathId, ProcedureRequest, RecoveryRequest, Request, Services, SetupChange};
-use tepui_core::model::HostServices;
 use tepui_restic::api::{CLOSE, OPEN, Open};
 use tepui_restic::{Credentials, Place};
 
@@ -54,8 +53,7 @@ async fn body<T: DeserializeOwned + Send + 'static>(call: &Call, fields: &str) -
 
 /// The masters keep the credentials of one place, so only one scheduler can have one.
 pub fn require_default_scheduler(call: &Call) -> Result<(), Error> {
-    let name = format!("service/{}", call.api.settings.framework_name);
-    if name == HostServices::SCHEDULER {
+    if call.is_default_scheduler() {
         return Ok(());
     }
     Err(refused(

@@ -99,12 +99,18 @@ impl Call {
         Ok(())
     }
 
+    /// Whether this is the scheduler that the masters and the agents follow.
+    pub fn is_default_scheduler(&self) -> bool {
+        let name = &self.api.settings.framework_name;
+        format!("{}/{name}", SERVICE.command) == HostServices::SCHEDULER
+    }
+
     /// Fails unless agents follow this scheduler's cluster network and load balancers.
     pub fn require_host_services(&self) -> Result<(), Error> {
-        let name = &self.api.settings.framework_name;
-        if format!("{}/{name}", SERVICE.command) == HostServices::SCHEDULER {
+        if self.is_default_scheduler() {
             return Ok(());
         }
+        let name = &self.api.settings.framework_name;
         let text = format!(
             "This scheduler has the framework name '{name}', but agents take the cluster network \
              and load balancers only from the `tepui service` with the default name '{}'. Send \

@@ -8,7 +8,6 @@ use super::rights::sees;
 use crate::marathon::error::Error;
 use crate::marathon::write;
 use crate::rights::may_launch;
-use axum::http::StatusCode;
 use std::sync::Arc;
 use tepui_apps::{
     Affected, Answer, App, Change, Changed, Command, Denial, Error as Rejected, Intent, Plan,
@@ -129,8 +128,7 @@ impl Author {
 
     /// Writes an audit line about this object, and fails without the permission.
     pub fn audit(&self, action: Action, name: &str) -> Result<(), Error> {
-        let decided = self.caller.decide(action, &Object::app(name));
-        decided.map_err(|refusal| Error::new(StatusCode::FORBIDDEN, refusal.message))
+        Ok(self.caller.decide(action, &Object::app(name))?)
     }
 
     fn audit_named(&self, services: &Services, intent: &Intent) -> Result<(), Error> {

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tepui_apps::{PathId, Services, VolumeState};
 use tepui_core::access::Action;
-use tepui_core::model::{HostServices, NAMED_VOLUMES_MAX};
+use tepui_core::model::NAMED_VOLUMES_MAX;
 use tepui_http::excerpt;
 
 /// Which copy of a named volume a name stands for.
@@ -100,10 +100,10 @@ impl Call {
 
     /// Fails unless the masters accept this scheduler's named volumes.
     pub fn require_named_volumes(&self) -> Result<(), Error> {
-        let name = &self.api.settings.framework_name;
-        if format!("{}/{name}", SERVICE.command) == HostServices::SCHEDULER {
+        if self.is_default_scheduler() {
             return Ok(());
         }
+        let name = &self.api.settings.framework_name;
         let text = format!(
             "This scheduler has the framework name '{name}', but only the `tepui service` with the \
              default name '{}' can have named volumes. Send the request there.",

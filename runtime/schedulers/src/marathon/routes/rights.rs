@@ -3,8 +3,8 @@
 use super::call::Call;
 use crate::marathon::error::Error;
 use crate::marathon::request::Route;
+use axum::http::Method;
 use axum::http::request::Parts;
-use axum::http::{Method, StatusCode};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -166,10 +166,6 @@ pub fn need(head: &Parts) -> Option<Need> {
     })
 }
 
-fn forbidden(why: String) -> Error {
-    Error::new(StatusCode::FORBIDDEN, why)
-}
-
 /// Whether the caller may see this app or named volume.
 pub fn sees(caller: &Caller, id: &PathId) -> bool {
     caller.may(Action::ViewApps, &Object::app(&id.guarded_name()))
@@ -219,22 +215,19 @@ impl Call {
     }
 
     pub fn require(&self, action: Action, id: &PathId) -> Result<(), Error> {
-        let decided = self.caller.decide(action, &Object::app(&id.guarded_name()));
-        decided.map_err(|refusal| forbidden(refusal.message))
+        let name = id.guarded_name();
+        Ok(self.caller.decide(action, &Object::app(&name))?)
     }
 
     pub fn require_group(&self, action: Action, id: &PathId) -> Result<(), Error> {
-        let decided = self
-            .caller
-            .decide(action, &Object::app(&id.guarded_members()));
-        decided.map_err(|refusal| forbidden(refusal.message))
+        let members = id.guarded_members();
+        Ok(self.caller.decide(action, &Object::app(&members))?)
     }
 
     /// Checks for administrator permission and writes the audit log entry. The request gate has
     /// already restricted these routes to administrators.
     pub fn require_admin(&self) -> Result<(), Error> {
-        let decided = self.caller.decide(Action::Administer, &Object::CLUSTER);
-        decided.map_err(|refusal| forbidden(refusal.message))
+        Ok(self.caller.decide(Action::Administer, &Object::CLUSTER)?)
     }
 
     /// Checks a change of the cluster's network, load balancers or CA. `what` describes the change
@@ -267,8 +260,7 @@ impl Call {
         let action = Action::ReportTraffic;
         let is_required = self.api.settings.requires_balance_permission;
         if is_required && !self.caller.may(action, &Object::CLUSTER) {
-            let decided = self.caller.decide(action, &Object::CLUSTER);
-            return decided.map_err(|refusal| forbidden(refusal.message));
+            return Ok(self.caller.decide(action, &Object::CLUSTER)?);
         }
         if let Some(name) = self.caller.name()
             && self.api.audited_reports.is_due(name)

@@ -5,7 +5,6 @@ use crate::marathon::error::Error;
 use crate::marathon::routes::call::Call;
 use crate::marathon::routes::setup::{self, Pending};
 use crate::marathon::routes::{acme, backup_place, balancers, domains, network};
-use axum::http::StatusCode;
 use axum::response::Response;
 use serde_json::json;
 use tepui_acme::Enrollment;
@@ -47,8 +46,7 @@ async fn published(call: &Call) -> Result<Domains, Error> {
 /// For an answer that names the apps of all teams.
 fn require_all_apps(call: &Call) -> Result<(), Error> {
     let route = Object::endpoint(call.head.uri.path());
-    let decided = call.caller.decide(Action::ViewApps, &route);
-    decided.map_err(|refusal| Error::new(StatusCode::FORBIDDEN, refusal.message))
+    Ok(call.caller.decide(Action::ViewApps, &route)?)
 }
 
 fn only_change(order: &Order) -> Result<&Change, Error> {
