@@ -188,10 +188,11 @@ impl Difference<'_> {
 
     pub fn may_be_secret(&self) -> bool {
         let has = |part| self.path.contains(part);
-        // A pod's `containers` are included because they contain environment variables.
+        // A pod's `containers` are included because they contain environment variables and files.
         self.path.starts_with("env")
             || self.path == "containers"
             || self.path.starts_with("files")
+            || has("].files")
             || has(".parameters")
             || has(".environment")
             || contains_secrets(self.old)
@@ -255,5 +256,29 @@ fn descend<'a>(whole: Difference<'a>, found: &mut Vec<Difference<'a>>) {
         if old != new {
             descend(Difference { path, old, new }, found);
         }
+    }
+}
+
+#[test]
+fn the_files_of_a_pod_stay_hidden_like_those_of_an_app() {
+    use serde_json::json;
+    let pod = |files: Value| {
+        let container = json!({
+            "name": "main",
+            "resources": { "cpus": 0.1, "mem": 32 },
+            "image": { "kind": "DOCKER", "id": "web" },
+            "files": files,
+        });
+        let pod = json!({ "id": "/web", "containers": [container] });
+        tepui_formats::apps(&pod).unwrap().remove(0)
+    };
+    let with = |content: &str| pod(json!([{ "path": "/etc/a.conf", "content": content }]));
+    for (old, expected) in [
+        (with("old"), "Changes containers[0].files[0].content."),
+        (pod(json!([])), "Changes containers[0].files."),
+    ] {
+        let listed = in_words(&of_apps(&old, &with("hidden"), &Value::Null)).concat();
+        assert!(listed.contains(expected), "{listed}");
+        assert!(!listed.contains("hidden"), "{listed}");
     }
 }
