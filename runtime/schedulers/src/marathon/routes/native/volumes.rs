@@ -5,6 +5,7 @@ use crate::marathon::error::Error;
 use crate::marathon::routes::call::{Call, existing};
 use crate::marathon::routes::named::volume_id;
 use crate::marathon::routes::operations::{self, Schedule};
+use crate::marathon::routes::rights::sees;
 use crate::marathon::routes::volume_changes::Terms;
 use crate::marathon::routes::{backups, volumes};
 use crate::marathon::write;
@@ -16,7 +17,7 @@ use tepui_api::change::{Change, words};
 use tepui_api::schedulers::absolute;
 use tepui_api::schedulers::operations::{ListOperations, OperationData, ShowOperationData};
 use tepui_api::schedulers::protocol::{Order, Outcome, Plan, Question};
-use tepui_api::schedulers::storage::{ListBackups, ListVolumes, Listed};
+use tepui_api::schedulers::storage::{Backup, ListBackups, ListVolumes, Listed};
 use tepui_api::time::Moment;
 use tepui_api::view::OperationRow;
 use tepui_apps::{
@@ -26,6 +27,7 @@ use tepui_apps::{
 use tepui_core::access::Action;
 use tepui_core::ids::AgentId;
 use tepui_http::excerpt;
+use tepui_process::access::Caller;
 use tepui_workload::InvalidBasis;
 
 /// Answers the question with this name, if it belongs here.
@@ -62,9 +64,15 @@ async fn show_operation_data(
 ) -> Result<OperationData, Error> {
     let found = operations::find(call, &question.id).await?;
     Ok(OperationData {
-        backup: found.backup.as_deref().map(Into::into),
+        backup: visible_backup(&call.caller, found.backup.as_deref()),
         upload: write::operation::upload(&found),
     })
+}
+
+/// A restore may read the backup of another app, which the viewers of the operation may not see.
+fn visible_backup(caller: &Caller, backup: Option<&tepui_apps::Backup>) -> Option<Backup> {
+    let backup = backup?;
+    sees(caller, backup.owner.id()).then(|| backup.into())
 }
 
 pub async fn plan(call: &Call, order: Order) -> Result<Plan, Error> {
@@ -271,5 +279,47 @@ async fn work(call: &Call, change: &Change, owner: PathId) -> Result<VolumeWork,
         } => operations::conversion(call, owner, to, *without_size),
         Change::TestRestore { .. } => Ok(VolumeWork::Test(owner)),
         _ => unreachable!("this change starts no operation"),
+    }
+}
+
+#[test]
+fn an_operation_does_not_describe_the_backup_of_a_hidden_app() {
+    use tepui_apps::{BackupContents, BackupLabel, BackupOrigin};
+    use tepui_core::access::{Rights, Verb};
+    use tepui_process::access::{How, Identity};
+    let team = Caller::of(Identity {
+        name: "shop".into(),
+        how: How::Token,
+        rights: Arc::new(Rights {
+            may: vec![Verb::View],
+            apps: vec!["/shop/%".into()],
+            ..Rights::default()
+        }),
+        token: None,
+    });
+    for (app, is_visible) in [("/shop/db", true), ("/bank/db", false)] {
+        let backup = tepui_apps::Backup {
+            label: BackupLabel {
+                id: "b-1".into(),
+                volume: "v-1".into(),
+                serial: 1,
+                taken_at: tepui_core::time::Wall(0),
+            },
+            owner: PathId::parse(app).unwrap().into(),
+            agent: Arc::new(tepui_workload::Agent {
+                id: AgentId::new("a-1").unwrap(),
+                hostname: "one".into(),
+                port: 5051,
+                attributes: Vec::new(),
+                domain: None,
+                is_remote: false,
+            }),
+            bytes: 1,
+            origin: BackupOrigin::Manual,
+            repository: None,
+            contents: BackupContents::Files,
+        };
+        let shown = visible_backup(&team, Some(&backup));
+        assert_eq!(shown.is_some(), is_visible, "{app}");
     }
 }
