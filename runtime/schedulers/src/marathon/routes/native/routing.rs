@@ -75,6 +75,8 @@ fn opening(settings: PlaceSettings) -> Result<Open, Error> {
 fn pending(call: &Call, change: Change) -> Result<Pending, Error> {
     // Otherwise the errors of invalid settings would tell a team about the scheduler's.
     call.require_admin()?;
+    // The change gets its audit line later, when it can be described.
+    call.caller.audit_only_refusals();
     Ok(Pending::Plain(match change {
         Change::EnableNetwork(given) => SetupChange::EnableNetwork(network::change(call, &given)?),
         Change::DisableNetwork {} => SetupChange::DisableNetwork,
