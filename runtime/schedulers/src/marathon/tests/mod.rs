@@ -1,6 +1,7 @@
 //! Tests the API on a real scheduler without a cluster. Deployments start, but their tasks never
 //! receive offers.
 
+mod audit;
 mod definitions;
 mod deploy_rights;
 mod hints;
