@@ -138,12 +138,6 @@ impl<'a> Placer<'a> {
         &self.fragments
     }
 
-    /// How many scores were computed so far, to measure how much work the tournament trees save.
-    #[must_use]
-    pub fn scored(&self) -> u64 {
-        self.scored
-    }
-
     /// The work so far, in steps of a [`Budget`](crate::budget::Budget).
     #[must_use]
     pub fn steps(&self) -> u64 {

@@ -218,17 +218,6 @@ impl Work {
         members.filter(|member| member.kind == kind).count()
     }
 
-    /// The sum of requested CPUs times run time, over the tasks of a kind that end.
-    #[must_use]
-    pub fn cpu_seconds(&self, kind: Kind) -> f64 {
-        let members = self.members.iter().filter(|member| member.kind == kind);
-        let seconds = members.filter_map(|member| {
-            let cpus = member.task.shape.cpu_milli as f64 / 1000.0;
-            Some(cpus * member.lifetime?.runs_s? as f64)
-        });
-        seconds.sum()
-    }
-
     /// The number of further tasks that the services have at their peak.
     #[must_use]
     pub fn peak_tasks(&self) -> usize {
