@@ -15,10 +15,10 @@
 //! | [`act`] | changes of the cluster, and their previews: `tepui drain`, `kill` and others |
 //! | [`model`] | the cluster, indexed, with counts and sums that are always up to date |
 //! | [`view`] | the responses about the cluster |
-//! | [`schedulers`] | the responses about apps and jobs, and what their schedulers report |
+//! | [`schedulers`] | the responses about apps and jobs, and the protocol with their schedulers |
 //! | [`query`] | filtering, sorting and paging |
-//! | [`faults`] | the conditions that need an operator |
-//! | [`reserve`] | capacity for losing a host or rack, and for rolling updates |
+//! | [`problems`] | the conditions that need an operator |
+//! | [`risks`] | capacity for losing a host or rack, and for rolling updates |
 //! | [`log`], [`terminal`] | the output of an app's tasks; a shell in a task |
 //! | [`link`] | the paths of the web UI's pages, which some responses contain |
 //! | `openapi` | generates `openapi.json`, only in tests |

@@ -16,7 +16,8 @@
 //! | `list`, `changes` | filtering, sorting, watching and waiting on lists |
 //! | `leader` | finding the leader |
 //! | `find` | resolving partial names |
-//! | `things` | tasks, agents, frameworks, roles, offers, masters |
+//! | `show` | lists and details of tasks, agents, apps, jobs and other objects |
+//! | `act` | the commands that change the cluster |
 //! | `top` | the interactive terminal UI |
 //! | `table`, `text` | output that fits the terminal, with control characters escaped |
 

@@ -2,7 +2,7 @@
 //!
 //! - [`cli`]: the flags of `tepui master`, and its startup.
 //! - [`node`]: carries out the state machine's effects on the network and the disk.
-//! - [`http`]: Mesos' APIs, its classic endpoints, and the web UI of `tepui-ui`.
+//! - [`http`]: Tepui's own API, the web UI, Mesos' v1 APIs and its classic endpoints.
 //! - [`security`]: the CA, tokens and keys of a secure cluster.
 //! - [`peers`]: who may connect.
 //! - [`counters`]: what the metrics count.

@@ -1,4 +1,5 @@
-//! What a master serves: Mesos' v1 APIs, its classic endpoints, and the web UI.
+//! What a master serves: Tepui's own API and the web UI ([`api`]), Mesos' v1 APIs ([`operator`],
+//! [`scheduler`]), and Mesos' classic endpoints ([`mesos`]).
 
 pub mod api;
 pub mod cluster;

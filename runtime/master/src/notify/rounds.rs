@@ -10,7 +10,7 @@ use http_body_util::Full;
 use std::time::Duration;
 use tepui_api::problems::notes::{NOTIFY_FAILS, NOTIFY_SILENCED, UNCHECKED};
 use tepui_api::problems::scheduled::Unread;
-use tepui_api::problems::{self as faults, Fault, NO_LEADER, Severity};
+use tepui_api::problems::{APP_FAILS, Fault, NO_LEADER, Severity, absent_hosts, merge};
 use tepui_api::time::Moment;
 use tepui_api::{link, view};
 use tepui_core::time::Now;
@@ -24,13 +24,13 @@ const IDLE: Duration = Duration::from_secs(1);
 
 /// A count of failures or updates grows by itself, which is no news.
 fn size_of(fault: &Fault) -> u64 {
-    let counts_events = [faults::APP_FAILS, "updates_unacknowledged"].contains(&&*fault.id);
+    let counts_events = [APP_FAILS, "updates_unacknowledged"].contains(&&*fault.id);
     if counts_events { 1 } else { fault.count as u64 }
 }
 
 fn findings(master: &MasterHttp, found: &problems::Found) -> Findings {
     let mut all = found.faults.clone();
-    faults::merge(&mut all);
+    merge(&mut all);
     let mut problems = Vec::from_iter(all.iter().map(|fault| {
         Problem {
             condition: fault.id.clone(),
@@ -41,7 +41,7 @@ fn findings(master: &MasterHttp, found: &problems::Found) -> Findings {
             is_critical: fault.severity == Severity::Critical,
             size: size_of(fault),
             hosts: (master.mirror)
-                .read(|cluster| faults::absent_hosts(cluster, &fault.id))
+                .read(|cluster| absent_hosts(cluster, &fault.id))
                 .unwrap_or_default(),
             text: fault.text.clone(),
         }

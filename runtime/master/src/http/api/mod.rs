@@ -1,9 +1,10 @@
-//! The web UI below `/ui`, and the same data as JSON below `/tepui/v1`.
+//! Tepui's own API below `/tepui/v1`, and the web UI below `/ui`, which shows the same data.
 //!
 //! Any master accepts requests. Followers forward them to the leader, so that a browser needs to
-//! reach only one address. Pages are rendered from a [`mirror`] of the leader's state. The packages
-//! `tepui-api` and `tepui-ui` build the responses, and this module performs their IO: [`acts`]
-//! change the cluster, [`files`] are read from agents, and [`stream`] notifies browsers of changes.
+//! reach only one address. Responses are built from a [`mirror`] of the leader's state. The
+//! packages `tepui-api` and `tepui-ui` build them, and this module performs their IO: [`acts`]
+//! change the cluster, [`schedulers`] get the questions and orders about apps and jobs, [`files`]
+//! are read from agents, and [`stream`] notifies browsers of changes.
 
 pub mod absence;
 mod acts;
@@ -23,8 +24,8 @@ mod questions;
 mod reasons;
 pub mod releases;
 mod requests;
-mod reserve;
 mod rights;
+mod risks;
 mod room;
 mod sandboxes;
 mod schedulers;
@@ -423,8 +424,8 @@ async fn bring_up_to_date(master: &MasterHttp, asked: &UiRequest, is_change: boo
         false => mirror.refresh().await,
     }
     match asked.head.uri.path().trim_end_matches('/') {
-        "/ui/risks" | "/tepui/v1/risks" => reserve::renew(master).await,
-        path if OVERVIEWS.contains(&path) => reserve::refresh(master).await,
+        "/ui/risks" | "/tepui/v1/risks" => risks::renew(master).await,
+        path if OVERVIEWS.contains(&path) => risks::refresh(master).await,
         _ => {}
     }
 }

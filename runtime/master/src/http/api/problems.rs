@@ -1,7 +1,7 @@
 //! Finds all problems of the cluster, including those that only the schedulers know, for the
 //! metrics and the notifications.
 
-use super::{UiRequest, lead, now, operations, reserve};
+use super::{UiRequest, lead, now, operations, risks};
 use crate::http::leader::LeaderView;
 use crate::http::master::MasterHttp;
 use axum::body::{Bytes, to_bytes};
@@ -159,7 +159,7 @@ pub async fn metrics(master: &MasterHttp) -> String {
             .count();
         text += &prometheus::sample("tepui_unchecked", &[("scheduler", api.things())], &count);
     }
-    reserve::refresh(master).await;
+    risks::refresh(master).await;
     let notes = master
         .mirror
         .read(tepui_api::risks::notes)

@@ -1,4 +1,4 @@
-//! The classic endpoints of a master, which predate the v1 API: pages for people and tools, and
+//! Mesos' classic endpoints of a master, which predate its v1 API: pages for people and tools, and
 //! forms for operators. Each is served with and without Mesos' `/master` prefix.
 
 pub mod agents;

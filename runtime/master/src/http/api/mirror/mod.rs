@@ -11,7 +11,7 @@ mod roles;
 mod settled;
 mod updater;
 
-use super::reserve::Watch;
+use super::risks::Watch;
 use super::timeline::Timeline;
 use crate::http::master::MasterHttp;
 use crate::http::scheduler::libprocess::Refusals;
