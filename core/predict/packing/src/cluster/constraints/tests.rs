@@ -1,4 +1,6 @@
 use super::*;
+use alloc::borrow::ToOwned;
+use alloc::format;
 use tepui_core::ids::AgentId;
 use tepui_core::resources::Attributes;
 use tepui_workload::{Agent, Census};
