@@ -6,21 +6,23 @@ pub mod differences;
 mod fit;
 mod ignored;
 mod list;
+mod permissions;
 mod published;
+mod responses;
 pub mod setup;
+mod subject;
 #[cfg(test)]
 mod tests;
 pub mod words;
 
 pub use list::CHANGES_MAX;
+pub use responses::{Done, Planned};
+pub use subject::Noun;
 pub use words::apps::DataEffect;
 
-use crate::act::Preview;
-use crate::answer::{Context, Refusal};
+use crate::answer::Refusal;
 use crate::query::start;
-use crate::rights::{Object, Verb};
-use crate::schedulers::named_volumes;
-use crate::schedulers::{Api, Scheduler, absolute};
+use crate::schedulers::Api;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tepui_documents::Kind;
@@ -297,88 +299,6 @@ pub enum Change {
     All { changes: Vec<Change> },
 }
 
-/// What a change is about. Each noun has its own plan, and its own module in [`words`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Noun {
-    /// Apps, pods, groups and deployments.
-    Apps,
-    /// Jobs and the queue.
-    Jobs,
-    /// The network, load balancers, certificates and the place for backups.
-    Routing,
-    /// Volumes, backups and their operations.
-    Volumes,
-}
-
-/// What a change will do.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[cfg_attr(test, schemars(rename = "ChangePreview"))]
-pub struct Planned {
-    #[serde(flatten)]
-    pub preview: Preview,
-    /// Whether the change only adds, and modifies nothing that exists.
-    pub only_adds: bool,
-    /// For a job, its first few scheduled times.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub next_runs: Vec<String>,
-    /// The scheduler's warnings about settings that are valid, but probably unintended.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub hints: Vec<String>,
-    /// For a change of apps: always `0.4`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub defaults: Option<String>,
-    /// The volumes that the change leaves behind, and those that start empty.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub data: Vec<DataEffect>,
-    /// Whether the change deletes the data of a volume at once.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub deletes_data: bool,
-    /// For definitions that need a load balancer: how many the cluster has.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub balancers: Option<usize>,
-    /// For `all`: the preview of each change. Its capacity check counts the changes before it.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub parts: Vec<Planned>,
-}
-
-/// A change that the scheduler has accepted.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[cfg_attr(test, schemars(rename = "ChangeDone"))]
-pub struct Done {
-    /// A sentence that describes what was done.
-    pub done: String,
-    /// The id of the deployment that applies the change.
-    pub deployment: Option<String>,
-    /// The version of the apps that the deployment changes.
-    pub version: Option<String>,
-    /// Some of the apps that the deployment starts, scales or restarts.
-    pub apps: Vec<String>,
-    /// The id of the run that the change started, or null.
-    #[cfg_attr(test, schemars(with = "Option<u64>"))]
-    pub run: Value,
-    /// The id of the submission, if the change has submitted work.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub submission: Option<u64>,
-    /// The id of the operation, if the change has started one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub operation: Option<String>,
-    /// Whether an earlier request with the same key or id had already made the change.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub repeated: bool,
-    /// The same as in the preview.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub data: Vec<DataEffect>,
-    /// For an unchanged app or pod that has not recovered from its last deployment: how that
-    /// deployment failed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub failed_before: Option<String>,
-    /// For `all`: the result of each change.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub parts: Vec<Done>,
-}
-
 impl Change {
     /// Replaces the change's definition by its long form, and returns the outcome of that
     /// expansion. `None` if the change has no definition.
@@ -415,249 +335,6 @@ impl Change {
             (None, Some(_)) => Some(Change::PutJob { definition }),
             (None, None) => None,
         }
-    }
-
-    #[must_use]
-    pub fn api(&self) -> Api {
-        match self.verb() {
-            Verb::UpdateApps | Verb::ManageData | Verb::Administer => Api::Marathon,
-            _ => Api::Chronos,
-        }
-    }
-
-    #[must_use]
-    pub fn noun(&self) -> Noun {
-        match self {
-            // A list has only definitions. Any other list is refused as a change of apps.
-            Change::All { changes } => match changes.first() {
-                Some(Change::PutJob { .. }) => Noun::Jobs,
-                _ => Noun::Apps,
-            },
-            Change::PutApp { .. }
-            | Change::PutPod { .. }
-            | Change::PutGroup { .. }
-            | Change::Scale { .. }
-            | Change::Restart { .. }
-            | Change::Revert { .. }
-            | Change::Destroy { .. }
-            | Change::DestroyGroup { .. }
-            | Change::Promote { .. }
-            | Change::Pause { .. }
-            | Change::Resume { .. }
-            | Change::ResetDelay { .. }
-            | Change::Rollback { .. }
-            | Change::Cancel { .. } => Noun::Apps,
-            Change::PutJob { .. }
-            | Change::RunJob { .. }
-            | Change::Disable { .. }
-            | Change::Enable { .. }
-            | Change::Abort { .. }
-            | Change::Release { .. }
-            | Change::DeleteJob { .. }
-            | Change::Submit { .. }
-            | Change::CancelSubmission { .. }
-            | Change::RetrySubmission { .. }
-            | Change::ReleaseSubmission { .. } => Noun::Jobs,
-            Change::EnableNetwork(_)
-            | Change::DisableNetwork {}
-            | Change::ForgetHost { .. }
-            | Change::AddBalancer(_)
-            | Change::RemoveBalancer { .. }
-            | Change::EnableAcme(_)
-            | Change::DisableAcme {}
-            | Change::RetryCertificate { .. }
-            | Change::EnableBackups(_)
-            | Change::DisableBackups {}
-            | Change::SaveState {}
-            | Change::ContinueRestore {} => Noun::Routing,
-            Change::TakeBack { .. }
-            | Change::SetAside { .. }
-            | Change::DeleteVolumes { .. }
-            | Change::MoveVolume { .. }
-            | Change::RestoreVolume { .. }
-            | Change::ImportVolume { .. }
-            | Change::ConvertVolume { .. }
-            | Change::BackUp { .. }
-            | Change::VerifyBackups { .. }
-            | Change::DeleteBackups { .. }
-            | Change::TestRestore { .. }
-            | Change::CancelOperation { .. }
-            | Change::ReportUpload { .. } => Noun::Volumes,
-        }
-    }
-
-    /// Whether [`Self::name`] is that of a named volume.
-    #[must_use]
-    pub const fn is_of_named_volume(&self) -> bool {
-        match self {
-            Change::TakeBack { named, .. }
-            | Change::BackUp { named, .. }
-            | Change::SetAside { named, .. }
-            | Change::DeleteBackups { named, .. }
-            | Change::TestRestore { named, .. }
-            | Change::DeleteVolumes { named, .. }
-            | Change::MoveVolume { named, .. }
-            | Change::RestoreVolume { named, .. }
-            | Change::ImportVolume { named, .. }
-            | Change::ConvertVolume { named, .. } => *named,
-            _ => false,
-        }
-    }
-
-    /// The permission that the change requires.
-    #[must_use]
-    pub fn verb(&self) -> Verb {
-        match self {
-            Change::All { changes } => changes.first().map_or(Verb::UpdateApps, Change::verb),
-            Change::RunJob { .. }
-            | Change::Abort { .. }
-            | Change::Release { .. }
-            | Change::ReleaseSubmission { .. }
-            | Change::CancelSubmission { .. }
-            | Change::RetrySubmission { .. } => Verb::RunJobs,
-            // A requested backup replaces no other, so the permission to deploy suffices.
-            Change::BackUp { .. } => Verb::UpdateApps,
-            _ => match self.noun() {
-                Noun::Apps => Verb::UpdateApps,
-                Noun::Jobs => Verb::UpdateJobs,
-                Noun::Routing => Verb::Administer,
-                Noun::Volumes => Verb::ManageData,
-            },
-        }
-    }
-
-    /// The object on which the permission is checked. A change to a group or deployment can affect
-    /// any app.
-    #[must_use]
-    pub fn object(&self) -> Object {
-        match self {
-            Change::All { .. }
-            | Change::PutGroup { .. }
-            | Change::DestroyGroup { .. }
-            | Change::Rollback { .. }
-            | Change::Cancel { .. } => Object::All,
-            // The scheduler checks the submission's name and its submitter.
-            Change::CancelSubmission { .. }
-            | Change::RetrySubmission { .. }
-            | Change::ReleaseSubmission { .. } => Object::All,
-            _ if self.noun() == Noun::Routing => Object::All,
-            // The scheduler checks the apps of the backups, or of the operation.
-            Change::VerifyBackups { .. }
-            | Change::CancelOperation { .. }
-            | Change::ReportUpload { .. } => Object::All,
-            _ if self.is_of_named_volume() => named_volumes::object(self.name()),
-            _ if self.api() == Api::Marathon => Object::App(absolute(self.name())),
-            _ => Object::Job(self.name().to_string()),
-        }
-    }
-
-    /// The name of the app, group, deployment, job or submission that is changed.
-    #[must_use]
-    pub fn name(&self) -> &str {
-        match self {
-            Change::PutApp { definition }
-            | Change::PutPod { definition }
-            | Change::PutGroup { definition } => definition["id"].as_str().unwrap_or_default(),
-            Change::PutJob { definition } | Change::Submit { definition } => {
-                definition["name"].as_str().unwrap_or_default()
-            }
-            Change::CancelSubmission { submission }
-            | Change::RetrySubmission { submission }
-            | Change::ReleaseSubmission { submission } => submission,
-            Change::Scale { app, .. }
-            | Change::Restart { app }
-            | Change::Revert { app, .. }
-            | Change::Destroy { app, .. }
-            | Change::Promote { app, .. }
-            | Change::Pause { app }
-            | Change::Resume { app }
-            | Change::TakeBack { app, .. }
-            | Change::BackUp { app, .. }
-            | Change::SetAside { app, .. }
-            | Change::DeleteBackups { app, .. }
-            | Change::TestRestore { app, .. }
-            | Change::DeleteVolumes { app, .. }
-            | Change::MoveVolume { app, .. }
-            | Change::RestoreVolume { app, .. }
-            | Change::ImportVolume { app, .. }
-            | Change::ConvertVolume { app, .. }
-            | Change::ResetDelay { app } => app,
-            Change::DestroyGroup { group } => group,
-            Change::VerifyBackups { backups } => backups.first().map_or("", String::as_str),
-            Change::CancelOperation { operation, .. } | Change::ReportUpload { operation, .. } => {
-                operation
-            }
-            Change::Rollback { deployment } | Change::Cancel { deployment } => deployment,
-            Change::RunJob { job }
-            | Change::Disable { job }
-            | Change::Enable { job }
-            | Change::Abort { job }
-            | Change::Release { job }
-            | Change::DeleteJob { job } => job,
-            Change::All { changes } => changes.first().map_or("", Change::name),
-            Change::EnableNetwork(_)
-            | Change::DisableNetwork {}
-            | Change::ForgetHost { .. }
-            | Change::AddBalancer(_)
-            | Change::RemoveBalancer { .. }
-            | Change::EnableAcme(_)
-            | Change::DisableAcme {}
-            | Change::RetryCertificate { .. }
-            | Change::EnableBackups(_)
-            | Change::DisableBackups {}
-            | Change::SaveState {}
-            | Change::ContinueRestore {} => "the cluster",
-        }
-    }
-
-    /// The web UI's page of the changed app or job. If that may not exist (`may_be_absent`), the
-    /// page that lists the apps or jobs.
-    #[must_use]
-    pub fn page(&self, of: &Scheduler, may_be_absent: bool) -> String {
-        let list = self.api().things();
-        let name = self.name();
-        match (self, self.api()) {
-            _ if self.noun() == Noun::Routing => of.link(&[list], &[]),
-            (Change::All { .. } | Change::VerifyBackups { .. }, _) => of.link(&[list], &[]),
-            (Change::CancelOperation { .. } | Change::ReportUpload { .. }, _) => {
-                of.link(&["operations", name], &[])
-            }
-            (Change::Rollback { .. } | Change::Cancel { .. }, _) => of.link(&["deployments"], &[]),
-            (
-                Change::BackUp {
-                    mounted_by: Some(app),
-                    ..
-                },
-                _,
-            ) => of.link(&[list, app.trim_start_matches('/')], &[]),
-            _ if self.is_of_named_volume() => named_volumes::page(of, name),
-            // Link to the list, because volumes can belong to an app that was already destroyed.
-            (Change::TakeBack { .. } | Change::DeleteVolumes { .. }, _) => of.link(&[list], &[]),
-            (Change::Submit { .. }, _) => of.link(&["queue"], &[]),
-            (
-                Change::CancelSubmission { .. }
-                | Change::RetrySubmission { .. }
-                | Change::ReleaseSubmission { .. },
-                _,
-            ) => of.link(&["queue", name], &[]),
-            (Change::PutGroup { .. } | Change::DestroyGroup { .. }, _) => {
-                of.link(&[list], &[("q", name)])
-            }
-            (Change::RunJob { .. }, _) => of.link(&[list, name], &[]),
-            _ if may_be_absent => of.link(&[list], &[]),
-            (_, Api::Marathon) => of.link(&[list, name.trim_start_matches('/')], &[]),
-            (_, Api::Chronos) => of.link(&[list, name], &[]),
-        }
-    }
-
-    /// Fails if the caller lacks the permission that this change requires.
-    pub(crate) fn allowed(&self, context: &Context<'_>) -> Result<(), Refusal> {
-        for one in self.each() {
-            if !context.may(one.verb(), &one.object()) {
-                return Err(Refusal::Denied(one.verb(), one.object()));
-            }
-        }
-        Ok(())
     }
 
     /// Refuses a change without a name, and a definition with a key that is invalid or would have
