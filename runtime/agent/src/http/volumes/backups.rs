@@ -3,12 +3,11 @@
 //! `DELETE` deletes one. `POST /backups/verify?id=ID` reads one.
 
 use super::super::AgentHttp;
+use super::download::{archive_response, send_failure};
 use super::export::{self, Ticket};
 use super::loading;
-use super::{
-    CHUNK_BYTES, CHUNKS_MAX, Source, TRANSFERS, archive_response, fill, on_thread, place, receive,
-    send_failure,
-};
+use super::upload::{Source, receive};
+use super::{CHUNK_BYTES, CHUNKS_MAX, TRANSFERS, fill, on_thread, place};
 use crate::container::volumes::app_of_key;
 use crate::container::volumes::backups::{BackupId, BackupStore, Label, Promises, Stored};
 use axum::Extension;

@@ -7,8 +7,8 @@
 
 use super::super::AgentHttp;
 use super::backups::{read_json, readable, refuse_agents, respond_with};
+use super::download::{archive_response, write_archive};
 use super::reading::BackupSource;
-use super::{archive_response, write_archive};
 use crate::container::volumes::backups::BackupId;
 use axum::Extension;
 use axum::body::Body;

@@ -6,7 +6,8 @@
 use super::super::AgentHttp;
 use super::backups::{Redemption, read_json, refuse_agents};
 use super::loading::Destination;
-use super::{CHUNKS_MAX, admit, on_thread, receive, unpacking};
+use super::upload::{receive, unpacking};
+use super::{CHUNKS_MAX, admit, on_thread};
 use crate::container::volumes::transfer::{Format, VolumeLocation};
 use axum::body::Body;
 use axum::extract::State;

@@ -4,7 +4,8 @@
 use super::super::AgentHttp;
 use super::backups::{read_json, refuse_agents};
 use super::reading::{DumpGuard, Ordered, failed};
-use super::{Filling, Stage, admit, on_thread, staging_failure};
+use super::upload::{Filling, Stage, staging_failure};
+use super::{admit, on_thread};
 use crate::container::volumes::transfer::VolumeLocation;
 use axum::body::Body;
 use axum::extract::State;
