@@ -1,21 +1,24 @@
 //! `tepui apps` and `tepui jobs`: what the schedulers of services and jobs report.
 
-use super::tasks::shown_id;
+mod details;
+mod reasons;
+
+pub use reasons::why;
+
 use super::{Facts, write_json};
-use crate::attention;
 use crate::contexts::To;
 use crate::failure::{Failure, code};
 use crate::list::Shown;
 use crate::session::{Session, encoded};
 use crate::table::{Cell, Head, Table};
-use crate::text::{Tone, command, cpus, day_clock, json_line, mib, plain};
+use crate::text::{Tone, command, cpus, day_clock, json_line, mib};
 use clap::Args;
+use details::{app_facts, job_facts};
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use tepui_api::error::ErrorCode;
 use tepui_api::schedulers::{
-    App, AppDetail, Autoscale, GroupDetail, Job, JobDetail, Rollout, Rows, Run, TROUBLED_JOBS,
-    instant, short_version,
+    App, AppDetail, GroupDetail, Job, JobDetail, Rows, Run, TROUBLED_JOBS, instant,
 };
 use tepui_api::time::Moment;
 
@@ -24,9 +27,6 @@ const PAGE: usize = 1000;
 
 /// A list ends after this many rows, even if the scheduler reports more.
 const ROWS_MAX: usize = 1_000_000;
-
-/// The maximum number of instances, versions or runs in a detail view.
-const SHOWN: usize = 10;
 
 /// Flags that select a scheduler.
 #[derive(Clone, Debug, Default, Args)]
@@ -363,220 +363,8 @@ fn job_row(job: &Job, now: Moment) -> Vec<Cell> {
     ]
 }
 
-/// Joins the first few strings, one per line.
-fn lines(texts: impl Iterator<Item = String>) -> String {
-    texts.take(SHOWN).collect::<Vec<_>>().join("\n")
-}
-
 /// Joins the parts that are not empty.
 pub(super) fn joined(parts: &[&str]) -> String {
     let parts = parts.iter().copied().filter(|part| !part.is_empty());
     parts.collect::<Vec<_>>().join(", ")
-}
-
-fn app_facts(session: &Session<'_, '_>, view: &AppDetail) -> Facts {
-    let app = &view.app;
-    let now = session.now();
-    let title = format!("{}  {}, {}", app.id, app.word(), app.summary());
-    let mut facts = Facts::new(session.shown(&title));
-    facts.add("why", app.progress.why_not_ready().unwrap_or_default());
-    facts.add(
-        "traffic",
-        app.progress.not_reachable.clone().unwrap_or_default(),
-    );
-    facts.add("name", view.network_name.clone().unwrap_or_default());
-    facts.add("published", view.urls.join("\n"));
-    for (name, text) in view.settings() {
-        facts.add(name, text);
-    }
-    let cpus = cpus(milli(app.cpus));
-    let mem = mib(milli(app.mem));
-    facts.add(
-        "each",
-        format!("{}, {mem}", tepui_api::text::counted(cpus, "CPU")),
-    );
-    if let Some(one) = &view.deployment {
-        let since = time(&one.version, now);
-        facts.add("deployment", format!("{}, since {since}", one.title()));
-    }
-    let progress = &app.progress;
-    facts.add("phase", lines(progress.rollout.iter().map(Rollout::text)));
-    facts.add(
-        "load",
-        lines(progress.autoscale.iter().map(Autoscale::text)),
-    );
-    let mut instances = Vec::from_iter(&view.instances);
-    instances.sort_by_key(|one| one.service.identity.as_ref().map(|own| own.number));
-    let instances = instances.into_iter().map(|one| {
-        let endpoints = one.service.endpoints.join(" ");
-        let place = if endpoints.is_empty() {
-            &one.host
-        } else {
-            &endpoints
-        };
-        let containers = one
-            .service
-            .containers
-            .iter()
-            .map(|one| format!("{} {}", one.name, one.status()))
-            .collect::<Vec<_>>()
-            .join(", ");
-        let id = shown_id(session, &one.id);
-        joined(&[
-            one.name(),
-            &id,
-            &one.status(),
-            place,
-            &containers,
-            one.note(),
-        ])
-    });
-    facts.add("instances", lines(instances));
-    if view.instance_count > SHOWN {
-        facts.add("", format!("and {} more", view.instance_count - SHOWN));
-    }
-    let volumes = view
-        .volumes
-        .iter()
-        .map(|one| joined(&[&one.id, &one.state, &one.text()]));
-    let current = view.named_volumes.iter().filter(|one| one.current);
-    let named = current.map(|one| joined(&[&one.name, &one.state, &one.text()]));
-    facts.add("data", lines(volumes.chain(named)));
-    if let Some(last) = &progress.failed_deployment {
-        let at = day_clock(last.at, now);
-        let version = &last.version;
-        let mut last = last.clone();
-        let why = progress.why.as_deref().unwrap_or_default();
-        last.reason.take_if(|reason| why.contains(reason.as_str()));
-        facts.add(
-            "failed deployment",
-            format!("{at}, version {version} {}", last.text()),
-        );
-    }
-    if let Some(last) = &view.last_failure {
-        let at = day_clock(last.at, now);
-        facts.add("last failure", joined(&[&at, &last.host, &last.message]));
-        let id = shown_id(session, &last.task_id);
-        facts.add("", command(&["logs", "--stderr", &id]));
-    }
-    let versions = view
-        .history()
-        .map(|(version, changes)| joined(&[version, &changes, &short_version(version)]));
-    facts.add("versions", lines(versions));
-    facts
-}
-
-fn job_facts(session: &Session<'_, '_>, view: &JobDetail) -> Facts {
-    let job = &view.row;
-    let now = session.now();
-    let mut facts = Facts::new(session.shown(&format!("{}  {}", job.name, job.word())));
-    facts.add("about", job.description.as_str());
-    facts.add(
-        "waits",
-        lines(job.waiting.iter().map(|one| one.text.clone())),
-    );
-    for (name, text) in view.settings() {
-        facts.add(name, text);
-    }
-    facts.add("runs", job.trigger());
-    if !job.disabled {
-        facts.add("next", lines(view.next_runs.iter().map(|at| time(at, now))));
-    }
-    facts.add("children", view.children.join(", "));
-    let runs = view.runs.iter().chain(&view.history);
-    let each = runs.clone().map(|run| {
-        joined(&[
-            &day_clock(run.due, now),
-            &run.status,
-            &run.took(),
-            &run.note(),
-        ])
-    });
-    facts.add("last runs", lines(each));
-    facts.add("takes", view.durations.text());
-    if let Some(last) = runs.filter_map(|run| run.attempts.last()).next() {
-        facts.add("output", command(&["logs", &last.task_id]));
-    }
-    facts
-}
-
-/// Handles `tepui why` for an app, a job or a submission, using its scheduler's reasons. Returns
-/// false if no responding scheduler has this name.
-pub fn why(session: &mut Session<'_, '_>, name: &str, json: bool) -> Result<bool, Failure> {
-    let now = session.now();
-    let mut sentences: Vec<String> = Vec::new();
-    let mut not_reachable = None;
-    if let Some(view) = find::<AppDetail>(session, "apps", name) {
-        let forced_stop = crate::act::schedulers::notices::why(session, &view);
-        let operations = super::operations::of_app(session, &view);
-        let AppDetail {
-            app, last_failure, ..
-        } = view;
-        let state = format!(
-            "{} {} is {}: {}.",
-            if app.progress.pod { "Pod" } else { "App" },
-            app.id,
-            app.word(),
-            app.summary()
-        );
-        sentences.push(state);
-        sentences.extend(operations);
-        if app.progress.status == "waiting" {
-            sentences.extend(attention::of_agents(session));
-        }
-        sentences.extend(app.progress.why_not_ready().map(str::to_owned));
-        attention::add_claim(session, &app.id, &mut sentences);
-        not_reachable = app.progress.not_reachable;
-        let rollout = app.progress.rollout;
-        let load = app.progress.autoscale;
-        sentences.extend(rollout.map(|one| format!("Rolling update: {}.", one.text())));
-        sentences.extend(load.map(|one| format!("Autoscaling: {}", one.text())));
-        // The scheduler's own reason already describes the failed deployment, unless the app has
-        // another problem.
-        let is_said = |reason: &String| sentences.iter().any(|one| one.contains(reason.as_str()));
-        let failed_deployment = app
-            .progress
-            .failed_deployment
-            .filter(|last| last.is_current && !last.reason.iter().any(is_said));
-        sentences.extend(failed_deployment.map(|last| {
-            let at = day_clock(last.at, now);
-            format!("At {at} UTC, its last deployment {}", last.text())
-        }));
-        sentences.extend(last_failure.map(|last| {
-            let at = day_clock(last.at, now);
-            format!(
-                "Last failure at {at} UTC on {}: {}",
-                last.host, last.message
-            )
-        }));
-        sentences.extend(forced_stop);
-    } else if let Some(view) = find::<JobDetail>(session, "jobs", name) {
-        let job = view.row;
-        sentences.push(format!("Job {}: {}.", job.name, job.word()));
-        if job.word() == "queued" {
-            sentences.extend(attention::of_agents(session));
-        }
-        sentences.extend(job.waiting.iter().map(|one| one.text.clone()));
-        attention::add_claim(session, &format!("job {}", job.name), &mut sentences);
-        sentences.extend(job.trouble());
-    } else if let Some(of_submission) = super::queue::why(session, name) {
-        sentences = of_submission;
-    } else if let Some(of_volume) = super::volumes::why(session, name) {
-        sentences = of_volume;
-    } else {
-        return Ok(false);
-    }
-    if json {
-        sentences.extend(not_reachable);
-        let json = serde_json::json!({ "asked": name, "sentences": sentences });
-        return write_json(session, json.to_string().as_bytes()).map(|()| true);
-    }
-    for sentence in sentences {
-        session.say(format_args!("{}", session.shown(&sentence)))?;
-    }
-    // Do not shorten this text, which ends with the fix.
-    if let Some(text) = not_reachable {
-        session.say(format_args!("{}", plain(&text)))?;
-    }
-    Ok(true)
 }
