@@ -5,6 +5,7 @@ use super::{Apps, Deployments, Order, RolloutState, Turn};
 use crate::api::{ActionKind, AppDifference, Change, Deployment, DeploymentId};
 use crate::definition::{Definition, PathId};
 use crate::service::{Service, Unapproved};
+use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use tepui_core::time::Now;
 
@@ -81,6 +82,7 @@ impl Deployments {
             rollout_state.is_rollback = true;
             return rollout_state;
         }
+        let mut paused = BTreeSet::new();
         for app in &plan.apps {
             let (Some(before), Some(after)) = (&app.before, &app.after) else {
                 continue;
@@ -95,16 +97,27 @@ impl Deployments {
             if let Some(running) = self.locking(&app.id)
                 && self.is_upgrade_pending(&app.id, apps)
             {
-                rollout_state.is_paused |= running.rollout_state.is_paused;
-                if running.rollout_state.promoted.contains(&app.id) {
+                let previous = &running.rollout_state;
+                if previous.is_paused && !previous.bystanders.contains(&app.id) {
+                    paused.insert(&app.id);
+                }
+                if previous.promoted.contains(&app.id) {
                     rollout_state.promoted.insert(app.id.clone());
                 }
-            } else if after.restarted_at != plan.version {
+            } else if after.restarted_at != plan.version
+                && unapproved.is_some_and(|unapproved| unapproved.is_paused)
+            {
                 // The pause outlives a cancelled deployment. A restart is exempt, because that is
                 // how a user requests the rolling update again.
-                rollout_state.is_paused |=
-                    unapproved.is_some_and(|unapproved| unapproved.is_paused);
+                paused.insert(&app.id);
             }
+        }
+        if !paused.is_empty() {
+            rollout_state.is_paused = true;
+            // Otherwise two apps would pass the pause to each other, and it would outlast all
+            // versions that the user has paused.
+            let all = plan.apps.iter().map(|app| &app.id);
+            rollout_state.bystanders = all.filter(|id| !paused.contains(id)).cloned().collect();
         }
         rollout_state
     }

@@ -113,8 +113,11 @@ impl Deployments {
         let mut rollout_state = running.rollout_state.clone();
         let mut apps: Vec<PathId> = running.open().cloned().collect();
         match control {
-            Control::Pause => rollout_state.is_paused = true,
-            Control::Resume => rollout_state.is_paused = false,
+            Control::Pause | Control::Resume => {
+                rollout_state.is_paused = control == Control::Pause;
+                // The user has decided about all versions in this deployment.
+                rollout_state.bystanders.clear();
+            }
             Control::Promote { force } => {
                 apps = self.promotable(id, force, turn.now, turn.apps())?;
                 rollout_state.promoted.extend(apps.iter().cloned());

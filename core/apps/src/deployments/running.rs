@@ -47,6 +47,10 @@ pub struct RolloutState {
     pub(super) is_rollback: bool,
     /// The apps whose canaries were promoted.
     pub(super) promoted: BTreeSet<PathId>,
+    /// If the pause is inherited: the apps whose versions no user has paused. They wait with the
+    /// others, but do not pass the pause on.
+    #[serde(default)]
+    pub(super) bystanders: BTreeSet<PathId>,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -34,6 +34,7 @@ mod rollout;
 mod secret_history;
 mod secret_rollback;
 mod secrets;
+mod shared;
 mod stored;
 mod tasks;
 mod timeouts;
