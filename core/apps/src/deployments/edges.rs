@@ -160,7 +160,7 @@ impl Running {
     /// What the rollback restores after this deployment has failed in the app `failed`.
     ///
     /// Unreached apps must not get their new versions, and unfinished ones must not stay half
-    /// replaced. Finished apps return only with `reverts_all`.
+    /// replaced. Finished apps return only with `reverts_all`, and most of an earlier stage stay.
     pub(super) fn targets_after_failure(
         &self,
         failed: &PathId,
@@ -170,12 +170,18 @@ impl Running {
     ) -> Vec<AppDifference> {
         let mut targets = Vec::new();
         let mut staying = Vec::new();
+        let stages = self.plan.steps[..self.step()].iter();
+        let actions = stages.filter(|step| is_stage(step)).flatten();
+        let earlier = BTreeSet::from_iter(actions.map(|action| &action.app));
         for app in &self.plan.apps {
             let (Some(after), Some(service)) = (&app.after, apps.services.get(&app.id)) else {
                 continue;
             };
             let goes_back = if self.open.contains(&app.id) {
                 reverts_all || app.id != *failed
+            } else if earlier.contains(&app.id) && !trades_address(app, &self.plan.apps) {
+                // The definitions of a file are independent, and this one has succeeded.
+                false
             } else {
                 // The previous version may be unable to read what a database has written since.
                 reverts_all && !after.app.is_only_writer()
@@ -210,6 +216,25 @@ impl Running {
     }
 }
 
+fn addresses<'a>(versions: impl IntoIterator<Item = &'a Arc<Definition>>) -> BTreeSet<String> {
+    let published = versions
+        .into_iter()
+        .flat_map(|one| &one.app.routing.published);
+    published.map(Publication::address).collect()
+}
+
+/// Whether an address moves between `app` and another one of `all`. If only one of them were rolled
+/// back, both or neither would publish it.
+fn trades_address(app: &AppDifference, all: &[AppDifference]) -> bool {
+    let changed = &addresses(&app.before) ^ &addresses(&app.after);
+    if changed.is_empty() {
+        return false;
+    }
+    let others = all.iter().filter(|other| other.id != app.id);
+    let versions = others.flat_map(|other| other.before.iter().chain(&other.after));
+    !addresses(versions).is_disjoint(&changed)
+}
+
 /// Whether `next` has a volume or an address of `removed` that they cannot share.
 fn takes_over(next: &Definition, removed: &Definition) -> bool {
     let (next, removed) = (&next.app, &removed.app);
@@ -217,10 +242,10 @@ fn takes_over(next: &Definition, removed: &Definition) -> bool {
         let accesses = next.access_to(name).zip(removed.access_to(name));
         accesses.is_some_and(|(one, other)| one.conflicts_with(other))
     });
-    let addresses = BTreeSet::from_iter(next.routing.published.iter().map(Publication::address));
+    let taken = BTreeSet::from_iter(next.routing.published.iter().map(Publication::address));
     let mut published = removed.routing.published.iter();
     has_volume
-        || published.any(|one| addresses.contains(&one.address()))
+        || published.any(|one| taken.contains(&one.address()))
         || (next.id.team() == removed.id.team() && next.name_shared_with(removed).is_some())
 }
 

@@ -1,5 +1,6 @@
-//! Tests pauses of a deployment that the apps of one file share.
+//! Tests pauses and failures of a deployment that the apps of one file share.
 
+use super::ingress::site;
 use super::*;
 
 /// Forces one change for each app, and returns whether their deployment is paused.
@@ -67,4 +68,45 @@ fn another_pause_applies_to_the_versions_that_came_after_the_first() {
     assert!(force(&mut bench, &[version("/b", "three")]));
     bench.settle();
     assert_eq!(commands(&bench, "/a"), ["one"]);
+}
+
+/// Deploys a file of which the first app becomes ready, and the second one misses its deadline.
+fn fail_in_second(bench: &mut Bench, first: App, mut second: App) {
+    second.rollout.deadline = Some(10 * SECOND);
+    second.rollout.auto_revert = true;
+    // No agent is in this rack.
+    second.constraints = constraint(&["rack", "IS", "none"]);
+    force(bench, &[first, second]);
+    bench.settle();
+    bench.wait(11 * SECOND);
+    bench.settle();
+    assert_eq!(bench.services.deployments(), []);
+}
+
+#[test]
+fn an_automatic_rollback_leaves_the_earlier_definitions() {
+    let mut bench = Bench::new();
+    bench.deploy(&version("/db", "one"));
+    bench.deploy(&version("/web", "one"));
+    fail_in_second(&mut bench, version("/db", "two"), version("/web", "two"));
+    assert_eq!(commands(&bench, "/db"), ["two"]);
+    assert_eq!(
+        bench.view("/web").definition.app.cmd.as_deref(),
+        Some("one")
+    );
+}
+
+#[test]
+fn an_automatic_rollback_returns_a_domain_that_an_earlier_definition_gave_up() {
+    let publisher = |id: &str| App {
+        instances: 1,
+        ..site(id, "shop.example/")
+    };
+    let mut bench = Bench::new();
+    bench.deploy(&publisher("/old"));
+    bench.deploy(&app("/new", 1));
+    let new = with_cmd(&publisher("/new"), "two");
+    fail_in_second(&mut bench, app("/old", 1), new);
+    let served = ["/old", "/new"].map(|id| bench.services.balancer_routes(&path(id)).len());
+    assert_eq!(served, [1, 0]);
 }
