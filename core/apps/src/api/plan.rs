@@ -60,7 +60,7 @@ pub enum Force {
     Never,
     /// If the only change removes or suspends an app, or removes a group, because the deployment of
     /// an app that cannot start never ends. A deployment that includes other apps is cancelled only
-    /// for an app that is down.
+    /// for an app that is down. Other changes of a locked app are refused, even without an effect.
     ToStop,
     /// In any case.
     Always,

@@ -52,6 +52,22 @@ impl Deployments {
         Ok(())
     }
 
+    /// Rejects changes that name an app whose deployment is in progress, even if they leave it as
+    /// it is. "Unchanged" would let a repeated pipeline pass while its first run can still fail.
+    pub fn check_finished(&self, changes: &[Change]) -> Result<(), Error> {
+        let mut unfinished = BTreeSet::new();
+        for change in changes {
+            if let Change::Apps { apps, .. } = change {
+                let plans = apps.iter().filter_map(|(id, _)| self.plan_locking(id));
+                unfinished.extend(plans.map(|plan| plan.id.clone()));
+            }
+        }
+        if unfinished.is_empty() {
+            return Ok(());
+        }
+        Err(Error::Locked(unfinished.into_iter().collect()))
+    }
+
     /// Plans the deployment of `changes`. Returns the reply, without hints, data changes and the
     /// deployment's id, and the rollout state for [`super::Input::Start`]. Call this before any
     /// conflict is cancelled.

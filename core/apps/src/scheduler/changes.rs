@@ -65,7 +65,11 @@ impl Services {
             .check_released(changes, &proposal, author, now.wall)?;
         let apps = self.apps_for_deployments();
         let force = !cancelled.is_empty();
-        let admitted = self.deployments.admit(changes, &proposal, force, apps);
+        let mut admitted = self.deployments.admit(changes, &proposal, force, apps);
+        // Marathon's clients expect an unchanged definition to be accepted at any time.
+        if admitted.is_ok() && intent.force == Force::ToStop && !force {
+            admitted = self.deployments.check_finished(changes);
+        }
         let (mut changed, rollout_state) = self.deployments.prepare(changes, &proposal, apps);
         changed.data = self.data_changes(changes, &proposal, &intent.start_empty);
         if intent.wipe {

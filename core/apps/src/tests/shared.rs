@@ -1,4 +1,4 @@
-//! Tests pauses and failures of a deployment that the apps of one file share.
+//! Tests pauses, failures and repetitions of a deployment that the apps of one file share.
 
 use super::ingress::site;
 use super::*;
@@ -109,4 +109,26 @@ fn an_automatic_rollback_returns_a_domain_that_an_earlier_definition_gave_up() {
     fail_in_second(&mut bench, app("/old", 1), new);
     let served = ["/old", "/new"].map(|id| bench.services.balancer_routes(&path(id)).len());
     assert_eq!(served, [1, 0]);
+}
+
+#[test]
+fn a_repeated_file_is_refused_until_its_deployment_ends() {
+    let mut bench = Bench::new();
+    let file = [version("/a", "one"), version("/b", "one")];
+    force(&mut bench, &file);
+    let id = bench.services.deployments()[0].deployment.id.clone();
+    let repeat = |bench: &mut Bench, force: Force| {
+        let intent = Intent {
+            changes: file.iter().map(put).collect(),
+            force,
+            ..Intent::default()
+        };
+        bench.request(Request::apply(intent)).err()
+    };
+    let refusal = repeat(&mut bench, Force::ToStop);
+    assert_eq!(refusal, Some(Error::Locked(vec![id])));
+    assert_eq!(repeat(&mut bench, Force::Never), None);
+    assert_eq!(repeat(&mut bench, Force::Always), None);
+    bench.settle();
+    assert_eq!(repeat(&mut bench, Force::ToStop), None);
 }

@@ -17,7 +17,7 @@ use tepui_api::schedulers::FailedDeployment;
 use tepui_api::schedulers::protocol::Order;
 use tepui_apps::{
     ActionKind, App, AppChange, AppDifference, AppView, Change, Changed, Command, Control,
-    Deployment, DeploymentId, Effect as Planned, Error as Rejected, Force, Intent, PathId,
+    Deployment, DeploymentId, Effect as Planned, Error as Rejected, Intent, PathId,
     Plan as CorePlan, Publication, RefusalReason, Services,
 };
 use tepui_core::time::Now;
@@ -85,7 +85,7 @@ impl Facts {
         let start_empty = std::mem::take(&mut intent.start_empty);
         let plan = author.plan(services, &intent, now)?;
         intent.start_empty = start_empty;
-        refuse_if_locked(services, &intent, &plan, &targets)?;
+        refuse_if_locked(services, &plan, &targets)?;
         let mut subjects = Vec::new();
         for (index, (target, hints)) in targets.into_iter().enumerate() {
             let mut subject = SubjectFacts::read(services, now, &plan, target, hints);
@@ -258,38 +258,29 @@ impl Facts {
     }
 }
 
-/// Refuses an order that would have to wait for a deployment.
+/// Refuses an order that would have to wait for a deployment, and names the target that waits.
 fn refuse_if_locked(
     services: &Services,
-    intent: &Intent,
     plan: &CorePlan,
     targets: &[(Target, Hints)],
 ) -> Result<(), Error> {
-    let Some(changed) = &plan.changed else {
+    let (Some(changed), Some(Rejected::Locked(_))) = (&plan.changed, &plan.blocked_by) else {
         return Ok(());
     };
-    let is_blocked = matches!(plan.blocked_by, Some(Rejected::Locked(_)));
-    let is_locked = |id: &PathId| {
+    let mut locked = Vec::from_iter(changed.deployment.apps.iter().map(|app| &app.id));
+    locked.extend(changed.apps.iter().map(|one| &one.app.id));
+    locked.retain(|id| {
         services
             .app(id)
             .is_some_and(|view| view.deployment.is_some())
-    };
-    let locked = changed.deployment.apps.iter().map(|app| &app.id);
-    let locked = Vec::from_iter(locked.filter(|id| is_blocked && is_locked(id)));
-    let named = targets.iter().filter_map(|(target, _)| match target {
+    });
+    let mut named = targets.iter().filter_map(|(target, _)| match target {
         Target::App(id) | Target::Group(id) => Some((target, id)),
         Target::Deployment(_) => None,
     });
-    let waits = |(target, id): &(&Target, &PathId)| {
-        // The scheduler would accept an unchanged definition. But "unchanged" would let a repeated
-        // pipeline pass, while the deployment of its first run can still fail.
-        let is_unfinished = intent.force != Force::Always
-            && difference(&changed.deployment, id).is_none()
-            && is_locked(id);
-        is_unfinished || locked.iter().any(|app| target.has(app))
-    };
+    let waits = |(target, _): &(&Target, &PathId)| locked.iter().any(|app| target.has(app));
     let found = named.clone().find(waits);
-    let Some((_, id)) = found.or(named.clone().find(|_| is_blocked)) else {
+    let Some((_, id)) = found.or(named.next()) else {
         return Ok(());
     };
     let text = format!("A deployment of {id} is in progress. Wait for it, or use --force.");
