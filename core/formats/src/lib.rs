@@ -22,6 +22,7 @@ mod mounts;
 mod moves;
 pub mod options;
 mod plain;
+mod repeats;
 pub mod short;
 mod task_id;
 
@@ -30,6 +31,7 @@ pub use files::{
 };
 pub use hints::Hints;
 pub use moves::{Move, stage_moves};
+pub use repeats::split_at_repeats;
 pub use task_id::TaskIdParts;
 
 /// Ends the error for an invalid mode of a secret file.

@@ -27,8 +27,6 @@ const REPEAT_TIME: u64 = 60 * SECOND;
 pub(super) struct Intent {
     pub change: Change,
     pub force: bool,
-    /// The definitions that the command deploys before, on another scheduler.
-    pub earlier: Vec<Value>,
 }
 
 /// An intent with its plan.
@@ -39,28 +37,30 @@ pub(super) struct Proposal {
 
 impl Intent {
     pub const fn new(change: Change, force: bool) -> Intent {
-        Intent {
-            change,
-            force,
-            earlier: Vec::new(),
-        }
+        Intent { change, force }
     }
 
     /// Asks the scheduler what the change would do.
     pub fn plan(self, session: &mut Session<'_, '_>, common: &Common) -> Result<Proposal, Failure> {
-        let planned = self.preview(session, &common.of)?;
+        self.plan_after(session, common, &[])
+    }
+
+    /// Like [`Self::plan`], if the command deploys the definitions `earlier` first.
+    pub fn plan_after(
+        self,
+        session: &mut Session<'_, '_>,
+        common: &Common,
+        earlier: &[Value],
+    ) -> Result<Proposal, Failure> {
+        let options = ChangeOptions {
+            earlier: earlier.to_vec(),
+            ..dry_run(self.force)
+        };
+        let planned = send(session, &self.change, &common.of, options)?;
         Ok(Proposal {
             intent: self,
             planned,
         })
-    }
-
-    fn preview(&self, session: &mut Session<'_, '_>, of: &Scheduler) -> Result<Planned, Failure> {
-        let options = ChangeOptions {
-            earlier: self.earlier.clone(),
-            ..dry_run(self.force)
-        };
-        send(session, &self.change, of, options)
     }
 }
 
@@ -142,8 +142,8 @@ impl Proposal {
             "The preview was out of date, so it was not applied."
         ));
         // The earlier definitions are deployed by now.
-        self.intent.earlier.clear();
-        self.planned = self.intent.preview(session, &common.of)?;
+        let options = dry_run(self.intent.force);
+        self.planned = send(session, &self.intent.change, &common.of, options)?;
         self.check_flags(session, common)?;
         for part in self.parts() {
             let text = description(session, &part.preview, &would(&part.preview.title));

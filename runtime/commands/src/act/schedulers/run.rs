@@ -106,7 +106,8 @@ fn run_file(session: &mut Session<'_, '_>, path: &Path, flags: &Flags) -> Result
     deploy_file(session, &file, path, flags)
 }
 
-/// One intent for each scheduler, in the order in which they are applied.
+/// The intents in the order in which they are applied: one for each scheduler, unless the file
+/// defines an app or a job again.
 fn intents(changes: Vec<Change>, force: bool) -> Vec<Intent> {
     let is_job = |change: &Change| change.api() == Api::Chronos;
     // A job may need an app or a volume that precedes it in the file.
@@ -116,20 +117,16 @@ fn intents(changes: Vec<Change>, force: bool) -> Vec<Intent> {
         true => [jobs, apps],
         false => [apps, jobs],
     };
-    let mut intents: Vec<Intent> = Vec::new();
-    for mut changes in lists {
+    let split = |changes: Vec<Change>| {
+        tepui_formats::split_at_repeats(changes, |one| one.definition().unwrap_or(&Value::Null))
+    };
+    let mut intents = Vec::new();
+    for mut changes in lists.into_iter().flat_map(split) {
         let change = match changes.len() {
-            0 => continue,
             1 => changes.remove(0),
             _ => Change::All { changes },
         };
-        let earlier = intents.iter().flat_map(|intent| intent.change.each());
-        let earlier = earlier.filter_map(Change::definition).cloned().collect();
-        intents.push(Intent {
-            change,
-            force,
-            earlier,
-        });
+        intents.push(Intent::new(change, force));
     }
     intents
 }
@@ -147,6 +144,7 @@ fn deploy_file(
         ..flags.data.added_to(&flags.common)
     };
     let mut proposals = Vec::new();
+    let mut earlier = Vec::new();
     for intent in intents(changes.clone(), flags.deploying.force) {
         // The refusal of a list already names its definition.
         let name = match &intent.change {
@@ -156,8 +154,8 @@ fn deploy_file(
         };
         let consent = common.consent;
         // After other definitions, a plan assumes that all parents exist. Only its verdict checks.
-        let assumes_parents = !intent.earlier.is_empty() && !consent.dry_run;
-        match intent.plan(session, &common) {
+        let assumes_parents = !earlier.is_empty() && !consent.dry_run;
+        match intent.plan_after(session, &common, &earlier) {
             Ok(proposal) => {
                 if assumes_parents
                     && proposal.planned.preview.fits == Some(false)
@@ -166,6 +164,8 @@ fn deploy_file(
                     let text = format!("the parent job {parent} does not exist: create it first");
                     return Err(Failure::new(code::FAILED, session.shown(&text)));
                 }
+                let planned = proposal.intent.change.each().iter();
+                earlier.extend(planned.filter_map(Change::definition).cloned());
                 proposals.push(proposal);
             }
             Err(mut failure) => {
@@ -199,7 +199,7 @@ fn deploy_file(
         let Outcome::AwaitsPromotion(app) = outcome else {
             continue;
         };
-        // The jobs may depend on the new version, and rolling it back would not undo them.
+        // The rest may depend on the new version, and rolling that back would not undo the rest.
         if index + 1 < count {
             let text = "the remaining definitions were not deployed: promote, then run the file \
                         again";
