@@ -9,7 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_apps::{App, AppChange, Change, Config, Intent, Mode, PathId, Request, Services, Tls};
+use tepui_apps::{
+    App, AppChange, Change, Config, Force, Intent, Mode, PathId, Request, Services, Tls,
+};
 use tepui_core::resources::Role;
 use tepui_core::scheduler::replicated::{Replicated, Step};
 use tepui_core::words::counted;
@@ -61,29 +63,13 @@ impl Reader {
         let mut apps = Vec::new();
         let mut singles = Vec::new();
         for source in sources {
-            let read = marathon::read::definition(&source.json);
-            let (mut change, mut hints) = read.map_err(|why| source.error(&why.to_string()))?;
-            change.each_app(&mut |app| {
-                hints.extend(app.autoscale.map(|_| {
-                    format!(
-                        "{}: no load is simulated, so autoscale keeps its instances",
-                        app.id
-                    )
-                }));
-                hints.extend(unmodelled::of_app(app, self.has_balancers));
-                ids.push(app.id.clone());
-                self.uses_network |= app.network.is_cluster();
-                let secrets = app.secrets.names().into_iter();
-                (self.secrets).extend(secrets.map(|name| (name.to_owned(), 1)));
-            });
-            source.keep_hints(hints, &mut self.hints)?;
-            match change {
+            match self.parse(source, &mut ids)? {
                 Change::Apps { apps: one, .. } => {
                     apps.extend(one);
                     singles.push(source);
                 }
                 group => {
-                    let valid = self.validate(&group);
+                    let valid = self.validate(vec![group.clone()]);
                     valid.map_err(|error| source.error(&refusals::text(error)))?;
                     changes.push(group);
                 }
@@ -91,16 +77,54 @@ impl Reader {
         }
         if !apps.is_empty() {
             let mode = Mode::Put;
-            changes.push(Change::Apps { apps, mode });
-            let valid = self.validate(&changes[changes.len() - 1]);
+            let change = Change::Apps { apps, mode };
+            let valid = self.validate(vec![change.clone()]);
             valid.map_err(|error| refusals::of_apps(&singles, error))?;
+            changes.push(change);
         }
-        self.names.extend(ids.iter().map(PathId::to_string));
         Ok((changes, ids))
     }
 
-    fn validate(&mut self, change: &Change) -> Result<(), tepui_apps::Error> {
-        let request = Request::apply(Intent::of(change.clone(), true));
+    /// Like [`Self::read`], but each source is one change, and all belong into one request.
+    fn read_in_order(&mut self, sources: &[Source]) -> Result<(Vec<Change>, Vec<PathId>), String> {
+        let mut changes = Vec::new();
+        let mut ids = Vec::new();
+        for source in sources {
+            changes.push(self.parse(source, &mut ids)?);
+        }
+        let valid = self.validate(changes.clone());
+        valid.map_err(|error| refusals::of_apps(&Vec::from_iter(sources), error))?;
+        Ok((changes, ids))
+    }
+
+    /// Also adds the source's apps to `ids`.
+    fn parse(&mut self, source: &Source, ids: &mut Vec<PathId>) -> Result<Change, String> {
+        let read = marathon::read::definition(&source.json);
+        let (mut change, mut hints) = read.map_err(|why| source.error(&why.to_string()))?;
+        change.each_app(&mut |app| {
+            hints.extend(app.autoscale.map(|_| {
+                format!(
+                    "{}: no load is simulated, so autoscale keeps its instances",
+                    app.id
+                )
+            }));
+            hints.extend(unmodelled::of_app(app, self.has_balancers));
+            ids.push(app.id.clone());
+            self.names.push(app.id.to_string());
+            self.uses_network |= app.network.is_cluster();
+            let secrets = app.secrets.names().into_iter();
+            (self.secrets).extend(secrets.map(|name| (name.to_owned(), 1)));
+        });
+        source.keep_hints(hints, &mut self.hints)?;
+        Ok(change)
+    }
+
+    fn validate(&mut self, changes: Vec<Change>) -> Result<(), tepui_apps::Error> {
+        let request = Request::apply(Intent {
+            changes,
+            force: Force::Always,
+            ..Intent::default()
+        });
         let answer = (self.validator).on_request(START, request, &mut Step::default());
         self.note_volumes();
         self.note_domains();
@@ -317,9 +341,15 @@ fn add_steps(
         sources::check_step(scenario, &sources, &step.behave)?;
         sources.retain(|source| !source.is_job());
         if !sources.is_empty() {
-            let (changes, ids) = reader.read(&sources)?;
+            let (requests, ids) = if step.in_order {
+                let (changes, ids) = reader.read_in_order(&sources)?;
+                (vec![changes], ids)
+            } else {
+                let (changes, ids) = reader.read(&sources)?;
+                (changes.into_iter().map(|one| vec![one]).collect(), ids)
+            };
             let behave = behaviours(ids, &[&step.behave, &entry.behave]);
-            (script.steps).insert(index, AppOrder::Deploy(changes, behave));
+            (script.steps).insert(index, AppOrder::Deploy(requests, behave));
             if step.waits {
                 script.waiting_steps.insert(index);
             }

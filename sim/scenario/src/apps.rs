@@ -169,6 +169,8 @@ pub struct Deploy {
     pub behave: BTreeMap<String, Behaviour>,
     /// Whether to wait for the deployments of earlier steps before deploying these apps.
     pub waits: bool,
+    /// Whether the apps and groups form one deployment in their order, as with `tepui run`.
+    pub in_order: bool,
 }
 
 /// A step for the schedulers of apps and jobs.

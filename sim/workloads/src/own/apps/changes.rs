@@ -190,24 +190,27 @@ impl AppUsers {
     fn begin_step(&mut self, cx: &mut Context<'_>, leader: &Services, i: usize, since: Duration) {
         let script = Arc::clone(&self.script);
         let mut is_meant_to_fail = false;
-        let (verb, apps, changes) = match &script.steps[&i] {
-            AppOrder::Deploy(changes, behave) => {
+        let (verb, apps, requests) = match &script.steps[&i] {
+            AppOrder::Deploy(requests, behave) => {
                 self.programs.on_deploy(leader, &script, behave);
                 let fails = |one: &Behaviour| {
                     one.never_healthy || one.runs_for.or(one.hangs_after).is_some()
                 };
                 is_meant_to_fail = behave.values().any(fails);
-                ("deploy", behave.keys().collect(), changes.clone())
+                ("deploy", behave.keys().collect(), requests.clone())
             }
             AppOrder::Scale(id, instances) => {
                 let change = one_app(id, AppChange::Scale(*instances));
-                ("scale", vec![id], vec![change])
+                ("scale", vec![id], vec![vec![change]])
             }
-            AppOrder::Restart(id) => ("restart_app", vec![id], vec![Change::Restart(id.clone())]),
+            AppOrder::Restart(id) => {
+                let change = Change::Restart(id.clone());
+                ("restart_app", vec![id], vec![vec![change]])
+            }
             AppOrder::Volume(order) => return self.begin_operation(cx, leader, order, since),
             AppOrder::RollBack(id) => {
-                let change = roll_back(cx, leader, id);
-                ("roll_back", vec![id], Vec::from_iter(change))
+                let request = roll_back(cx, leader, id).map(|change| vec![change]);
+                ("roll_back", vec![id], Vec::from_iter(request))
             }
         };
         let name = match apps[..] {
@@ -215,7 +218,7 @@ impl AppUsers {
             [app] => format!("{verb} {app}"),
             [app, ..] => format!("{verb} {app} and {} more", apps.len() - 1),
         };
-        if changes.is_empty() {
+        if requests.is_empty() {
             let found = "refused: no other definition of the app has ever been ready".into();
             return self.changes.record(cx, name, found, true);
         }
@@ -240,8 +243,8 @@ impl AppUsers {
             let found = format!("superseded after {}", show_duration(took));
             self.changes.record(cx, open.name, found, false);
         }
-        for change in changes {
-            self.send(cx, Label::Step, change);
+        for changes in requests {
+            self.send(cx, Label::Step, changes);
         }
     }
 

@@ -32,7 +32,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_apps::{
-    Answer, Change, Config, Event, Intent, Output, PathId, ProbeResult, Request, Services, Task,
+    Answer, Change, Config, Event, Force, Intent, Output, PathId, ProbeResult, Request, Services,
+    Task,
 };
 use tepui_core::ids::TaskId;
 use tepui_core::message::scheduler::Call;
@@ -94,8 +95,9 @@ pub struct AppScript {
 /// One scenario step that changes apps.
 #[derive(Debug)]
 pub enum AppOrder {
-    /// The changes, and the apps that they define, each with the behaviour of its new version.
-    Deploy(Vec<Change>, BTreeMap<PathId, Behaviour>),
+    /// The changes of each request, and the apps that they define, each with the behaviour of its
+    /// new version.
+    Deploy(Vec<Vec<Change>>, BTreeMap<PathId, Behaviour>),
     /// Sets the number of an app's instances.
     Scale(PathId, u32),
     /// Rolls back an app's running deployment, or else its last change.
@@ -184,8 +186,12 @@ impl AppUsers {
         cx.wake_after(wait, self.agenda.add(due));
     }
 
-    fn send(&mut self, cx: &mut Context<'_>, label: Label, change: Change) {
-        let request = Request::apply(Intent::of(change, true));
+    fn send(&mut self, cx: &mut Context<'_>, label: Label, changes: Vec<Change>) {
+        let request = Request::apply(Intent {
+            changes,
+            force: Force::Always,
+            ..Intent::default()
+        });
         self.requests.push(cx, label, request);
     }
 

@@ -131,7 +131,7 @@ impl AppUsers {
         self.network.plan_poll(cx);
         self.start_balancers(cx);
         for change in &script.first {
-            self.send(cx, Label::Start, change.clone());
+            self.send(cx, Label::Start, vec![change.clone()]);
         }
         self.start.phase = Phase::Placing;
     }
@@ -144,7 +144,7 @@ impl AppUsers {
             }
             self.start.phase = Phase::Growing;
             if let Some(change) = self.script.rest.clone() {
-                return self.send(cx, Label::Start, change);
+                return self.send(cx, Label::Start, vec![change]);
             }
         }
         if self.start.phase == Phase::Growing {
