@@ -19,7 +19,6 @@ mod files;
 mod hints;
 pub mod marathon;
 mod mounts;
-mod moves;
 pub mod options;
 mod plain;
 mod repeats;
@@ -30,7 +29,6 @@ pub use files::{
     app_or_group, apps, definitions, is_job, job, job_with_size, write_app, write_job,
 };
 pub use hints::Hints;
-pub use moves::{Move, stage_moves};
 pub use repeats::split_at_repeats;
 pub use task_id::TaskIdParts;
 

@@ -284,16 +284,6 @@ impl Cluster {
         Some(app.group_role().unwrap_or(&apps.config.role))
     }
 
-    /// The id of the app that publishes an address.
-    pub fn publisher(&self, address: &str) -> Option<String> {
-        let mut apps = self.apps.iter();
-        let found = apps.find(|(_, service)| {
-            let mut published = service.app().routing.published.iter();
-            published.any(|one| one.address() == address)
-        });
-        found.map(|(id, _)| id.clone())
-    }
-
     /// How many instances of an app are ready now.
     pub fn serving(&self, id: &str) -> u32 {
         self.apps.get(id).map_or(0, |service| service.serving)

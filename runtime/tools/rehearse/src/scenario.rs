@@ -246,12 +246,13 @@ impl Stage<'_> {
         for (app, instances) in &orders.scale {
             order(AppStep::Scale(app.clone(), *instances));
         }
-        for (index, definitions) in orders.definitions.iter().filter_map(written).enumerate() {
+        for (index, changes) in orders.definitions.iter().enumerate() {
             order(AppStep::Deploy(Deploy {
                 files: Vec::new(),
-                definitions,
+                definitions: changes.iter().filter_map(written).flatten().collect(),
                 behave: for_all_programs(self.new_programs()),
                 waits: index > 0,
+                in_order: changes.len() > 1,
             }));
         }
         if !change.drain.machines.is_empty() {

@@ -1,5 +1,6 @@
 //! Tests rehearsals on saved snapshots.
 
+mod files;
 mod named;
 mod network;
 mod preemption;

@@ -9,7 +9,9 @@ use crate::flags::Flags;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tepui_apps::{App, AppChange, Change, Changed, Error, Intent, Mode, PathId, Request, Services};
+use tepui_apps::{
+    App, AppChange, Change, Changed, Error, Force, Intent, Mode, PathId, Request, Services,
+};
 use tepui_core::scheduler::replicated::{Replicated, Step};
 use tepui_core::time::{Now, Time};
 use tepui_definitions::refusal;
@@ -25,7 +27,8 @@ const NEW_PROGRAM: &str = "new program";
 #[derive(Clone, Debug, Default)]
 pub struct Orders {
     /// The definitions of apps and groups to deploy, with their commands and variables removed.
-    pub definitions: Vec<Change>,
+    /// Each list is one request.
+    pub definitions: Vec<Vec<Change>>,
     pub scale: Vec<(String, u32)>,
     pub restart: Vec<String>,
     /// The changed jobs, with their commands and variables removed.
@@ -64,6 +67,18 @@ fn of_one_app(id: &PathId, change: AppChange) -> Change {
     Change::Apps { apps, mode }
 }
 
+fn read_app_or_group(definition: &Value) -> Result<Change, String> {
+    if !definition["id"].is_string() {
+        return Err("an app or a group needs an \"id\", a job a \"name\"".into());
+    }
+    let read = tepui_formats::app_or_group(definition);
+    let (change, _) = read.map_err(|error| error.to_string())?;
+    if written(&change).is_none() {
+        return Err("a rehearsal needs whole definitions, without scaleBy or version".into());
+    }
+    Ok(change)
+}
+
 /// Returns a definition change that acts like a restart: the same app with a new program. Canaries
 /// are disabled, because a restart uses none.
 fn with_new_program(app: &App) -> Change {
@@ -89,12 +104,8 @@ impl Orders {
             orders: Orders::default(),
         };
         if let Some((path, file)) = flags.file.as_ref().zip(file) {
-            let mut all = definitions(file).to_vec();
-            let later = tepui_formats::stage_moves(&mut all, &|address| cluster.publisher(address));
-            for definition in all.iter().chain(later.iter().map(|one| &one.definition)) {
-                let defined = planner.define(definition);
-                defined.map_err(|why| Failure::usage(format!("{}: {why}", path.display())))?;
-            }
+            let defined = planner.define(definitions(file));
+            defined.map_err(|why| Failure::usage(format!("{}: {why}", path.display())))?;
         }
         for name in &flags.restart {
             let app = planner.named(name)?;
@@ -111,9 +122,9 @@ impl Orders {
         Ok(planner.orders)
     }
 
-    /// The requests to the scheduler of apps.
+    /// The changes of all requests to the scheduler of apps.
     pub fn requests(&self) -> Option<Vec<Change>> {
-        let mut requests = self.definitions.clone();
+        let mut requests = self.definitions.concat();
         for id in &self.restart {
             requests.push(Change::Restart(PathId::parse(id).ok()?));
         }
@@ -132,14 +143,19 @@ impl Orders {
             && self.definitions.is_empty()
         {
             orders.restart.clear();
-            orders.definitions.push(with_new_program(&self.after[id]));
+            orders
+                .definitions
+                .push(vec![with_new_program(&self.after[id])]);
         }
         orders
     }
 
     /// Returns the app's new definition if the change deploys exactly one app definition.
     pub fn only_definition(&self) -> Option<&Arc<App>> {
-        match &self.definitions[..] {
+        let [changes] = &self.definitions[..] else {
+            return None;
+        };
+        match &changes[..] {
             [Change::Apps { apps, .. }] => match &apps[..] {
                 [(_, AppChange::Replace(app))] => Some(app),
                 _ => None,
@@ -151,7 +167,7 @@ impl Orders {
     /// Applies `edit` to the changed app's definition (see [`Orders::only_definition`]), and to its
     /// copy in `after`.
     pub fn edit(&mut self, edit: &dyn Fn(&mut App)) {
-        for change in &mut self.definitions {
+        for change in self.definitions.iter_mut().flatten() {
             change.each_app(&mut |app| {
                 edit(app);
                 self.after.get_mut(app.id.as_str()).map(edit);
@@ -171,13 +187,17 @@ impl Planner<'_> {
         Ok(Arc::clone(&service.view.definition.app))
     }
 
-    fn ask(&mut self, change: Change, dry_run: bool) -> Result<Changed, String> {
+    fn ask(&mut self, changes: &[Change], dry_run: bool) -> Result<Changed, String> {
         let services = self.services.as_mut().ok_or_else(no_scheduler)?;
         let now = Now {
             mono: Time::ZERO,
             wall: self.cluster.export.taken_at,
         };
-        let intent = Intent::of(change.clone(), true);
+        let intent = Intent {
+            changes: changes.to_vec(),
+            force: Force::Always,
+            ..Intent::default()
+        };
         let request = if dry_run {
             Request::plan(intent)
         } else {
@@ -189,7 +209,7 @@ impl Planner<'_> {
             // So a dry run can still show its effects.
             Err(Error::TooManyDeployments(most)) => {
                 self.orders.exceeds_deployments = Some(most);
-                self.ask(change, true)
+                self.ask(changes, true)
             }
             Err(error) => Err(self.explain(&error)),
         }
@@ -211,10 +231,10 @@ impl Planner<'_> {
         format!("{why} The snapshot lacks the named volumes that you may not see.")
     }
 
-    /// Applies a change to the scheduler, and records its effects. The apps in `named` are recorded
-    /// as changed even if the change leaves them as they are.
-    fn plan(&mut self, change: Change, mut named: Vec<PathId>) -> Result<(), String> {
-        let changed = self.ask(change, false)?;
+    /// Applies a request to the scheduler, and records its effects. The apps in `named` are
+    /// recorded as changed even if the request leaves them as they are.
+    fn plan(&mut self, changes: &[Change], mut named: Vec<PathId>) -> Result<(), String> {
+        let changed = self.ask(changes, false)?;
         let orders = &mut self.orders;
         for difference in &changed.deployment.apps {
             let id = difference.id.to_string();
@@ -249,22 +269,21 @@ impl Planner<'_> {
         Ok(())
     }
 
-    fn define(&mut self, definition: &Value) -> Result<(), String> {
-        if is_job(definition) {
-            return self.define_job(definition);
+    /// Makes the same requests of a file as `tepui run` does.
+    fn define(&mut self, file: &[Value]) -> Result<(), String> {
+        let (jobs, apps): (Vec<&Value>, _) = file.iter().partition(|one| is_job(one));
+        for list in tepui_formats::split_at_repeats(apps, |one| *one) {
+            let changes: Result<_, _> = list.into_iter().map(read_app_or_group).collect();
+            self.deploy(changes?)?;
         }
-        if !definition["id"].is_string() {
-            return Err("an app or a group needs an \"id\", a job a \"name\"".into());
-        }
-        let read = tepui_formats::app_or_group(definition);
-        let (mut change, _) = read.map_err(|error| error.to_string())?;
-        if written(&change).is_none() {
-            return Err("a rehearsal needs whole definitions, without scaleBy or version".into());
-        }
+        jobs.into_iter().try_for_each(|job| self.define_job(job))
+    }
+
+    fn deploy(&mut self, mut changes: Vec<Change>) -> Result<(), String> {
         // Validate commands and variables now, because they are removed below.
-        self.ask(change.clone(), true)?;
+        self.ask(&changes, true)?;
         let mut named = Vec::new();
-        change.each_app(&mut |app| {
+        let mut hide_program = |app: &mut App| {
             let program = crate::copy::take_program(app);
             let is_same = self.programs.and_then(|all| all.get(app.id.as_str())) == Some(&program);
             let current = if is_same {
@@ -275,9 +294,13 @@ impl Planner<'_> {
             let command = current.and_then(|service| service.app().program());
             app.set_program(command.unwrap_or(NEW_PROGRAM));
             named.push(app.id.clone());
-        });
-        self.orders.definitions.push(change.clone());
-        self.plan(change, named)
+        };
+        for change in &mut changes {
+            change.each_app(&mut hide_program);
+        }
+        self.plan(&changes, named)?;
+        self.orders.definitions.push(changes);
+        Ok(())
     }
 
     fn define_job(&mut self, definition: &Value) -> Result<(), String> {
@@ -300,13 +323,13 @@ impl Planner<'_> {
         let named = vec![app.id.clone()];
         if !is_broken {
             self.orders.restart.push(app.id.to_string());
-            return self.plan(Change::Restart(app.id.clone()), named);
+            return self.plan(&[Change::Restart(app.id.clone())], named);
         }
         // To simulate a broken new version, the restart must change the command, because the
         // simulator assigns behaviour to programs by their command.
         let change = with_new_program(app);
-        self.orders.definitions.push(change.clone());
-        self.plan(change, named)
+        self.orders.definitions.push(vec![change.clone()]);
+        self.plan(&[change], named)
     }
 
     fn scale(&mut self, app: &App, count: u32) -> Result<(), String> {
@@ -321,6 +344,7 @@ impl Planner<'_> {
             ));
         }
         self.orders.scale.push((id.to_string(), count));
-        self.plan(of_one_app(id, AppChange::Scale(count)), vec![id.clone()])
+        let change = of_one_app(id, AppChange::Scale(count));
+        self.plan(&[change], vec![id.clone()])
     }
 }

@@ -136,6 +136,9 @@ fn deploy(deploy: &Deploy) -> Value {
     if deploy.waits {
         written["waits"] = true.into();
     }
+    if deploy.in_order {
+        written["in_order"] = true.into();
+    }
     written
 }
 
