@@ -102,7 +102,8 @@ pub struct Build {
 /// The running version of a project. The default is a new project.
 #[derive(Clone, Debug, Default)]
 pub struct Deployed {
-    /// The definitions of the group's apps, by their ids.
+    /// The definitions of the group's apps, by their ids. `tepui run` passes only the keys that
+    /// `GroupOutline` in `tepui-api` lists, so add each further key that is read there.
     pub apps: BTreeMap<String, Value>,
     /// The short names of the group's volumes, including unused ones.
     pub volumes: BTreeSet<String>,

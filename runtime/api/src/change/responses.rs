@@ -2,6 +2,7 @@
 
 use super::DataEffect;
 use crate::act::Preview;
+use crate::schedulers::GroupOutline;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -32,6 +33,9 @@ pub struct Planned {
     /// For definitions that need a load balancer: how many the cluster has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub balancers: Option<usize>,
+    /// For `put-group`: what the group has now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub current: Option<GroupOutline>,
     /// For `all`: the preview of each change. Its capacity check counts the changes before it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub parts: Vec<Planned>,

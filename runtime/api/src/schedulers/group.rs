@@ -9,7 +9,8 @@ use super::{App, Connection, Scheduler, Stop, absolute};
 use crate::answer::Refusal;
 use crate::query::start;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Map, Value};
+use std::collections::BTreeMap;
 
 /// Asks for a group. The master lays out the answer's graph.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -40,6 +41,46 @@ pub struct GroupDetail {
 
 impl GroupDetail {
     pub const MEMBERS_MAX: usize = 1_000;
+}
+
+/// What a group has now, as far as the meaning of a Compose file depends on it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct GroupOutline {
+    /// Some keys of each app, by its id. They include no command, and no value of a variable.
+    #[cfg_attr(test, schemars(with = "BTreeMap<String, crate::openapi::Definition>"))]
+    pub apps: BTreeMap<String, Value>,
+    /// The full names of the group's volumes, including unused ones.
+    pub volumes: Vec<String>,
+}
+
+impl GroupOutline {
+    /// The keys that the translation of a Compose file reads from a running app.
+    const KEYS: [&[&str]; 8] = [
+        &["container", "docker", "image"],
+        &["labels", "TEPUI_BUILD"],
+        &["labels", "TEPUI_COMPOSE_VARIABLES"],
+        &["publish"],
+        &["restartPolicy"],
+        &["sealed", "paths"],
+        &["segments"],
+        &["step"],
+    ];
+
+    /// Adds the app or pod `id`, whose `definition` is in the long form.
+    pub fn add(&mut self, id: String, definition: &Value) {
+        let mut outline = Value::Object(Map::new());
+        for path in GroupOutline::KEYS {
+            let value = path.iter().fold(definition, |outer, key| &outer[*key]);
+            if !value.is_null() {
+                let place = path
+                    .iter()
+                    .fold(&mut outline, |outer, key| &mut outer[*key]);
+                place.clone_from(value);
+            }
+        }
+        self.apps.insert(id, outline);
+    }
 }
 
 /// An app or a pod of a group.
@@ -111,4 +152,20 @@ fn graph(members: &[Member]) -> Graph {
         parents.map(move |parent| (parent, child))
     });
     Graph::arranged(nodes, links)
+}
+
+#[test]
+fn an_outline_has_no_command_and_no_value_of_a_variable() {
+    use serde_json::json;
+    let definition = json!({
+        "cmd": "serve hunter2", "env": { "KEY": "hunter2" }, "step": true,
+        "labels": { "token": "hunter2", "TEPUI_BUILD": "digest" },
+        "sealed": { "paths": ["/etc/a"], "data": "hunter2" },
+    });
+    let mut outline = GroupOutline::default();
+    outline.add("/shop/web".into(), &definition);
+    let shown = json!({
+        "step": true, "labels": { "TEPUI_BUILD": "digest" }, "sealed": { "paths": ["/etc/a"] },
+    });
+    assert_eq!(outline.apps["/shop/web"], shown);
 }

@@ -46,7 +46,7 @@ pub use connection::{Api, Call, Calls, Connection, Reply, Scheduler};
 pub use definitions::ListedDefinition;
 pub use deployments::{Deployment, ListDeployments, ListedDeployments, Step, StepApp};
 pub use graph::Graph;
-pub use group::{GroupDetail, Member, ShowGroup};
+pub use group::{GroupDetail, GroupOutline, Member, ShowGroup};
 pub use held::HeldWork;
 pub use jobs::{Attempt, Durations, Job, JobDetail, Run, Totals, Waiting, instant};
 pub use listing::{

@@ -201,6 +201,7 @@ impl Wording<'_> {
         data::describe(&mut planned, &part.data, self.wipes());
         let hints = part.hints.iter().take(2 * NAMED);
         planned.hints = hints.map(|hint| start(hint, 1000).to_string()).collect();
+        planned.current.clone_from(&part.current);
         planned.balancers = part.uses_balancers.then_some(plan.balancers);
         if self.deploys() && !matches!(change, Change::Rollback { .. }) {
             planned.defaults = Some(String::from("0.4"));

@@ -1,7 +1,7 @@
 //! The app scheduler's plan for changes of apps, pods, groups and deployments.
 
 use crate::change::differences::Setting;
-use crate::schedulers::{FailedDeployment, StepApp};
+use crate::schedulers::{FailedDeployment, GroupOutline, StepApp};
 use serde::{Deserialize, Serialize};
 use tepui_apps::{DataFate, PathId};
 
@@ -43,6 +43,8 @@ pub struct Part {
     pub public: Vec<(String, String)>,
     /// For a group: the apps that cannot move to another host.
     pub bound: Vec<String>,
+    /// For a group that is the only change: what it has now.
+    pub current: Option<GroupOutline>,
     /// Whether a definition needs a load balancer.
     pub uses_balancers: bool,
     pub data: Data,

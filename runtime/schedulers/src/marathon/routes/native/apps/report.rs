@@ -13,11 +13,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tepui_api::change::words::apps::{Effect, Part, Plan, Remark, Started, Subject};
 use tepui_api::change::{Change as Ordered, differences};
-use tepui_api::schedulers::FailedDeployment;
 use tepui_api::schedulers::protocol::Order;
+use tepui_api::schedulers::{FailedDeployment, GroupDetail, GroupOutline, definitions};
 use tepui_apps::{
     ActionKind, App, AppChange, AppDifference, AppView, Change, Changed, Command, Control,
-    Deployment, DeploymentId, Effect as Planned, Error as Rejected, Intent, PathId,
+    Definition, Deployment, DeploymentId, Effect as Planned, Error as Rejected, Intent, PathId,
     Plan as CorePlan, Publication, RefusalReason, Services,
 };
 use tepui_core::time::Now;
@@ -34,6 +34,38 @@ pub struct Facts {
     controlled: Option<(Control, Deployments)>,
     earlier: Earlier,
     balancers: usize,
+    /// What a group has now, if its definition is the only change.
+    members: Option<Members>,
+}
+
+struct Members {
+    apps: Vec<Arc<Definition>>,
+    volumes: Vec<String>,
+}
+
+impl Members {
+    fn read(services: &Services, group: &PathId, caller: &Caller) -> Members {
+        let apps = services.apps(group).into_iter().map(|view| view.definition);
+        let apps = apps.filter(|one| sees(caller, &one.app.id));
+        let prefix = format!("{}/", group.as_str().trim_end_matches('/'));
+        let volumes = services.named_volumes().into_iter().map(|view| view.id);
+        let volumes = volumes.filter(|id| sees(caller, id)).map(|id| id.shown());
+        Members {
+            apps: apps.take(GroupDetail::MEMBERS_MAX).collect(),
+            volumes: volumes.filter(|name| name.starts_with(&prefix)).collect(),
+        }
+    }
+
+    fn outline(&self) -> GroupOutline {
+        let mut outline = GroupOutline {
+            volumes: self.volumes.clone(),
+            ..GroupOutline::default()
+        };
+        for one in &self.apps {
+            outline.add(one.app.id.to_string(), &definitions::written(one));
+        }
+        outline
+    }
 }
 
 /// What one change is about, before it is applied.
@@ -105,12 +137,19 @@ impl Facts {
             }
             _ => None,
         };
+        let members = match &intent.changes[..] {
+            [Change::Group { group, .. }] => {
+                Some(Members::read(services, &group.id, &author.caller))
+            }
+            _ => None,
+        };
         let mut facts = Facts {
             earlier: Earlier::read(services, &plan, &author.caller),
             balancers: services.balancers().len(),
             plan,
             subjects,
             controlled,
+            members,
         };
         facts.mark_takeovers(services);
         Ok((facts, intent))
@@ -165,6 +204,7 @@ impl Facts {
         };
         plan.is_paused = changed.is_paused;
         let parts = &mut plan.parts;
+        parts[0].current = self.members.as_ref().map(Members::outline);
         self.mark_changed(parts, changed);
         // What no change names, such as a step that runs again, follows from a changed one.
         let cause = parts.iter().position(|part| !part.is_unchanged);
