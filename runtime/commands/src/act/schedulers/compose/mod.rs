@@ -7,7 +7,7 @@ mod sources;
 
 pub use flags::ComposeFlags;
 
-use super::flow::{self, Intent};
+use super::flow::{self, Intent, Proposal};
 use super::run::{Flags, with_user};
 use super::{Common, Outcome, await_outcome, sealing, unserved, wait};
 use crate::failure::{Failure, code};
@@ -21,8 +21,8 @@ use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use tepui_api::change::{Change, Done};
 use tepui_api::error::ErrorCode;
-use tepui_api::schedulers::{Deployment, GroupDetail, Rows};
-use tepui_compose::{BUILD_LABEL, Build, Deployed, FILE_NAMES, Project, Remark, Scope};
+use tepui_api::schedulers::{Deployment, GroupDetail, GroupOutline, Rows};
+use tepui_compose::{BUILD_LABEL, Build, Deployed, FILE_NAMES, Loaded, Project, Remark, Scope};
 use tepui_project::{Disk, absolute};
 
 /// The maximum number of refusals, or of notes, that are shown.
@@ -53,12 +53,26 @@ pub(super) fn run(
     let options = flags.compose.options(&flags.allowed_paths, has_found_file);
     let file = absolute(path);
     let loaded = tepui_compose::read(&file, &Disk, &options).map_err(|one| refusal(&[one]))?;
-    let running = running(session, flags, loaded.id())?;
-    let deployed = deployed(&running);
-    let mut project = loaded.translate(&deployed);
-    check_remarks(session, &project, flags.strict)?;
     let consent = flags.common.consent;
     let is_attended = !consent.yes && std::io::stdin().is_terminal();
+    let planner = Planner {
+        flags,
+        scope: Scope::around(&file, &Disk, &options.allowed_paths),
+        common: Common {
+            // `tepui rehearse` has none of these flags, so it would read another project.
+            source: (flags.compose == ComposeFlags::default()).then(|| path.display().to_string()),
+            always_asks: is_attended,
+            ..flags.data.added_to(&flags.common)
+        },
+    };
+    let mut guess = planner.guess(session, &loaded)?;
+    let current = match guess.as_mut().and_then(Guess::take_current) {
+        Some(current) => current,
+        None => running(session, flags, loaded.id())?,
+    };
+    let deployed = deployed(loaded.id(), current);
+    let mut project = loaded.translate(&deployed);
+    check_remarks(session, &project, flags.strict)?;
     if !(project.has_own_name || is_attended || consent.dry_run || flags.compose.print) {
         return Err(Failure::usage(format!(
             "the project has no name, and another checkout would create an empty twin: add \
@@ -73,23 +87,13 @@ pub(super) fn run(
         let text = serde_json::to_string_pretty(&project.group).expect("keys are strings");
         return session.say(format_args!("{text}"));
     }
-    let scope = Scope::around(&file, &Disk, &options.allowed_paths);
-    let unsealed = tepui_compose::sealing::take(&mut project.group, &scope);
-    let unsealed = unsealed.map_err(|one| refusal(&[project.locate(&one.path, &one.message)]))?;
-    sealing::seal(session, &mut project.group, &unsealed)?;
-    checks::refuse_ignored(&project)?;
-    let common = Common {
-        // `tepui rehearse` has none of these flags, so it would read another project.
-        source: (flags.compose == ComposeFlags::default()).then(|| path.display().to_string()),
-        always_asks: is_attended,
-        ..flags.data.added_to(&flags.common)
+    let will_build = !consent.dry_run && !builds.is_empty();
+    let (mut project, mut proposal) = match guess {
+        Some(guess) if guess.group == project.group => guess.planned?,
+        _ => planner.plan(session, project, will_build)?,
     };
-    if !consent.dry_run && !builds.is_empty() {
-        // A build takes minutes, so a refusal should come before it. A deployment that is in
-        // progress may have ended by then.
-        let intent = Intent::new(change(&project, flags), true);
-        checks::plan(session, &project, intent, &common)?;
-        if !consent.yes && !is_attended && !running.members.is_empty() {
+    if will_build {
+        if !consent.yes && !is_attended && !deployed.apps.is_empty() {
             let why = "there is no terminal to confirm the change on: add --yes, or --dry-run";
             return Err(Failure::new(code::REFUSED, why));
         }
@@ -101,19 +105,88 @@ pub(super) fn run(
             let digest = same.map_or(digest.as_deref(), |(_, digest)| digest);
             project.set_image(&build, &image, digest);
         }
+        let intent = Intent::new(change(&project, flags), flags.deploying.force);
+        proposal = checks::plan(session, &project, intent, &planner.common)?;
     }
-    deploy(session, &project, &common, flags)
+    deploy(session, &project, proposal, &planner.common, flags)
+}
+
+struct Planner<'a> {
+    flags: &'a Flags,
+    scope: Scope<'a>,
+    common: Common,
+}
+
+/// The plan of a project that was translated as if it were new. Most projects give the same group
+/// whatever is running, and then need no other call before they are applied.
+struct Guess {
+    /// The group before it was sealed.
+    group: Value,
+    planned: Result<(Project, Proposal), Failure>,
+}
+
+impl Guess {
+    fn take_current(&mut self) -> Option<GroupOutline> {
+        let (_, proposal) = self.planned.as_mut().ok()?;
+        proposal.planned.current.take()
+    }
+}
+
+impl Planner<'_> {
+    fn guess(
+        &self,
+        session: &mut Session<'_, '_>,
+        loaded: &Loaded<'_>,
+    ) -> Result<Option<Guess>, Failure> {
+        if self.flags.compose.print {
+            return Ok(None);
+        }
+        let mut project = loaded.translate(&Deployed::default());
+        // The running project may answer them, as when it has an external volume.
+        if !project.refusals.is_empty() {
+            return Ok(None);
+        }
+        for build in project.builds.clone() {
+            set_placeholder(&mut project, &build);
+        }
+        let will_build = !self.common.consent.dry_run && !project.builds.is_empty();
+        let group = project.group.clone();
+        match self.plan(session, project, will_build) {
+            // Another request would wait just as long.
+            Err(failure) if failure.code == code::NO_MASTER => Err(failure),
+            planned => Ok(Some(Guess { group, planned })),
+        }
+    }
+
+    /// Seals the project's variables and files, and plans it.
+    fn plan(
+        &self,
+        session: &mut Session<'_, '_>,
+        mut project: Project,
+        will_build: bool,
+    ) -> Result<(Project, Proposal), Failure> {
+        let unsealed = tepui_compose::sealing::take(&mut project.group, &self.scope);
+        let unsealed =
+            unsealed.map_err(|one| refusal(&[project.locate(&one.path, &one.message)]))?;
+        sealing::seal(session, &mut project.group, &unsealed)?;
+        checks::refuse_ignored(&project)?;
+        // A build takes minutes, so a refusal should come before it. A deployment that is in
+        // progress may have ended by then.
+        let force = self.flags.deploying.force || will_build;
+        let intent = Intent::new(change(&project, self.flags), force);
+        let proposal = checks::plan(session, &project, intent, &self.common)?;
+        Ok((project, proposal))
+    }
 }
 
 fn deploy(
     session: &mut Session<'_, '_>,
     project: &Project,
+    proposal: Proposal,
     common: &Common,
     flags: &Flags,
 ) -> Result<(), Failure> {
-    let change = change(project, flags);
-    let intent = Intent::new(change.clone(), flags.deploying.force);
-    let proposal = checks::plan(session, project, intent, common)?;
+    let change = proposal.intent.change.clone();
     if !flow::confirm(session, std::slice::from_ref(&proposal), common)? {
         return Ok(());
     }
@@ -180,29 +253,36 @@ fn change(project: &Project, flags: &Flags) -> Change {
     change
 }
 
-/// The group that has the project's id. It is empty for a new project.
-fn running(session: &mut Session<'_, '_>, flags: &Flags, id: &str) -> Result<GroupDetail, Failure> {
-    match session.view(&flags.common.of.group_path(id)) {
-        Err(failure) if failure.cause == Some(ErrorCode::NotFound) => Ok(GroupDetail::default()),
+/// Reads the group that has the project's id, if no plan has shown it. It is empty for a new
+/// project.
+fn running(
+    session: &mut Session<'_, '_>,
+    flags: &Flags,
+    id: &str,
+) -> Result<GroupOutline, Failure> {
+    let group = match session.view(&flags.common.of.group_path(id)) {
+        Err(failure) if failure.cause == Some(ErrorCode::NotFound) => GroupDetail::default(),
         Err(failure) if failure.code == code::NO_MASTER && flags.compose.print => {
             session.hint(format_args!(
                 "WARNING: no master answers, so this is a new project."
             ));
-            Ok(GroupDetail::default())
+            GroupDetail::default()
         }
-        read => read,
-    }
+        read => read?,
+    };
+    let members = group.members.into_iter();
+    Ok(GroupOutline {
+        apps: members.map(|one| (one.app.id, one.definition)).collect(),
+        volumes: Vec::from_iter(group.named_volumes.into_iter().map(|one| one.name)),
+    })
 }
 
-fn deployed(group: &GroupDetail) -> Deployed {
-    let apps = group.members.iter();
-    let volumes = group.named_volumes.iter();
-    let short = volumes.filter_map(|one| one.name.strip_prefix(&group.id)?.strip_prefix('/'));
+fn deployed(id: &str, group: GroupOutline) -> Deployed {
+    let volumes = group.volumes.iter();
+    let short = volumes.filter_map(|name| name.strip_prefix(id)?.strip_prefix('/'));
     Deployed {
-        apps: apps
-            .map(|one| (one.app.id.clone(), one.definition.clone()))
-            .collect(),
         volumes: short.map(String::from).collect(),
+        apps: group.apps,
     }
 }
 
@@ -270,12 +350,16 @@ fn reuse_images(
                 project.set_image(&build, image, Some(old));
             }
             _ => {
-                project.set_image(&build, &format!("{}:to-be-built", build.repository), None);
+                set_placeholder(project, &build);
                 open.push((build, digest));
             }
         }
     }
     open
+}
+
+fn set_placeholder(project: &mut Project, build: &Build) {
+    project.set_image(build, &format!("{}:to-be-built", build.repository), None);
 }
 
 /// Says which files were read, and what has become of each service.
