@@ -131,12 +131,58 @@ fn a_file_of_any_number_of_apps_takes_one_plan_and_one_apply() {
         std::fs::write(&path, String::from_iter(short)).unwrap();
         assert_eq!(deploy(path.to_str().unwrap()).1, [PLAN, APPLY]);
 
-        // What a Compose file means depends on the running project, so that is read first.
         let services = (0..count).map(|index| format!("  s{index}: {{image: web}}\n"));
         let project = format!("name: p{count}\nservices:\n{}", String::from_iter(services));
         std::fs::write(&path, project).unwrap();
-        assert_eq!(deploy(path.to_str().unwrap()).1[1..], [PLAN, APPLY]);
+        assert_eq!(deploy(path.to_str().unwrap()).1, [PLAN, APPLY]);
     }
+}
+
+#[test]
+fn a_compose_file_is_compared_with_the_running_project_by_its_plan() {
+    let site = Cluster::start(1, 0);
+    let apps = Relayed::start(&site, "service", "apps");
+    let enable = ["network", "enable", "--tunnel=vxlan", "--no-wait", "--yes"];
+    site.says(0, &enable);
+    let path = site.path("compose.yaml");
+    let project = "name: p\nservices:\n  web:\n    image: web:${WEB_TAG:-0}\n";
+    std::fs::write(&path, project).unwrap();
+    let words = [
+        "run",
+        path.to_str().unwrap(),
+        "--yes",
+        "--force",
+        "--no-wait",
+    ];
+    let deploy = |variables: &str| {
+        std::fs::write(site.path(".env"), variables).unwrap();
+        apps.calls();
+        let (code, _, errors) = run(&site, &words);
+        (code, errors, apps.calls())
+    };
+    for variables in ["WEB_TAG=1", "WEB_TAG=2"] {
+        let (code, errors, calls) = deploy(variables);
+        assert_eq!(code, 0, "{errors}");
+        assert_eq!(calls, [PLAN, APPLY]);
+    }
+    let (code, errors, calls) = deploy("");
+    assert!(code == 1 && errors.contains("--unset WEB_TAG"), "{errors}");
+    assert_eq!(calls, [PLAN]);
+}
+
+#[test]
+fn a_second_definition_of_an_app_is_deployed_after_the_first() {
+    let site = Cluster::start(1, 0);
+    let apps = Relayed::start(&site, "service", "apps");
+    let mut larger = app("web");
+    larger["mem"] = json!(64);
+    let path = file(&site, &json!([app("web"), app("db"), larger]));
+    says(&site, &["run", &path, "--yes"]);
+    let api = &apps.node.api;
+    let versions = api.get("/v2/apps/web/versions").json();
+    assert_eq!(versions["versions"].as_array().unwrap().len(), 2);
+    let mem = api.get("/v2/apps/web").json()["app"]["mem"].as_f64();
+    assert_eq!(mem, Some(64.0));
 }
 
 #[test]
