@@ -77,6 +77,16 @@ impl Registrations {
 
     /// Records a message if it is a registration. Returns whether it was recorded.
     pub(super) fn record(&mut self, now: Time, message: &ToMaster, registry: &Registry) -> bool {
+        let work_dir = match message {
+            ToMaster::Register { work_dir, .. } => work_dir.as_ref(),
+            ToMaster::Reregister(report) => report.work_dir.as_ref(),
+            _ => None,
+        };
+        // A refused clone does reach the leader, and any other leader would refuse it too. Its
+        // endless attempts must not postpone marking dead agents unreachable.
+        if work_dir.is_some_and(|own| own.is_duplicate) {
+            return false;
+        }
         let (identity, run) = match message {
             ToMaster::Register {
                 run, nonce, info, ..
