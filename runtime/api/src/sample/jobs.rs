@@ -162,6 +162,9 @@ fn part(change: &Change) -> Result<Part, Reply> {
         ..Subject::default()
     };
     let effect = match (change, job(name)) {
+        (Change::PutJob { definition }, _) if definition["schedule"] == "never" => {
+            return Err(refused(400, "never is not a schedule"));
+        }
         (Change::PutJob { definition }, current) => {
             subject.is_new = current.is_none();
             let next_run = definition["schedule"].as_str().map(|_| NEXT_RUN.into());

@@ -97,7 +97,7 @@ fn assertions_are_checked_in_every_build() {
 fn daemons_spawn_through_the_package_that_keeps_builds_short() {
     let mut problems = Vec::new();
     for source in Source::all() {
-        let is_exempt = ["/tests", "testkit/", "tools/", "fuzz/", "process/spawn/"]
+        let is_exempt = ["/tests", "testkit/", "tools/", "fuzz/", "common/spawn/"]
             .iter()
             .any(|part| source.path.contains(part));
         let shipped = source.text.split("#[cfg(test)]\nmod tests {").next();
