@@ -28,7 +28,7 @@ const CALLS_QUEUED_MAX: usize = 1 << 21;
 const MESSAGES_AT_ONCE_MAX: usize = 256;
 
 /// For how long the instance keeps telling the master that it is alive, while it works on one
-/// change. After that, it counts as hung, and another instance takes over.
+/// command. After that, it counts as hung, and another instance takes over.
 const BUSY_MAX: Duration = Duration::from_secs(60);
 
 /// How long to wait at shutdown for the last messages to reach the master.
@@ -97,7 +97,7 @@ impl<L: HostedRecordable> InstanceLoop<L> {
             (self, flow) = match self.turn(&mut batch).await {
                 ControlFlow::Break(ended) => break ended,
                 ControlFlow::Continue(None) => continue,
-                ControlFlow::Continue(Some(change)) => self.obey_while_pinging(change).await,
+                ControlFlow::Continue(Some(command)) => self.obey_while_pinging(command).await,
             };
             if let ControlFlow::Break(ended) = flow {
                 break ended;
@@ -112,8 +112,8 @@ impl<L: HostedRecordable> InstanceLoop<L> {
         ended
     }
 
-    /// Handles some messages, a due tick and one command, so that none of them starves the others.
-    /// A client's change is returned instead, because it can take long.
+    /// Handles some messages and a due tick, and returns one command, so that none of them starves
+    /// the others.
     async fn turn(
         &mut self,
         batch: &mut Vec<Event<ReplicatedNode<L>>>,
@@ -144,16 +144,11 @@ impl<L: HostedRecordable> InstanceLoop<L> {
             }
         }
         self.node.tick(&self.clock)?;
-        match command.or_else(|| self.node.ports_mut().ports.owner.try_next()) {
-            Some(change @ Command::Prepare { .. }) => return ControlFlow::Continue(Some(change)),
-            Some(command) => self.obey(command)?,
-            None => {}
-        }
-        ControlFlow::Continue(None)
+        ControlFlow::Continue(command.or_else(|| self.node.ports_mut().ports.owner.try_next()))
     }
 
-    /// Handles a command on another thread, while this one repeats the last ping. So no change,
-    /// however large, costs the leadership. A repeated ping confirms nothing new.
+    /// Handles a command on another thread, while this one repeats the last ping. So no change or
+    /// plan, however large, costs the leadership. A repeated ping confirms nothing new.
     async fn obey_while_pinging(mut self, command: Command<L>) -> (Self, ControlFlow<Ended>) {
         let ports = &self.node.ports().ports;
         let (links, ping) = (ports.links.clone(), ports.last_ping.clone());
