@@ -16,6 +16,7 @@ fn site(id: &str, domain: &str) -> Value {
     json!({
         "id": id, "cmd": "serve", "cpus": 1, "mem": 32,
         "portDefinitions": [{ "port": 0 }], "publish": [domain],
+        "healthChecks": [{ "protocol": "MESOS_HTTP", "path": "/", "intervalSeconds": 1 }],
     })
 }
 
