@@ -23,7 +23,7 @@ const OF_MASTERS: [(&str, &str); 5] = [
     ),
     (
         "procedure-entry",
-        "tepui_core_master::procedures::ProcedureEntry",
+        "tepui_core_master::procedures::record::ProcedureEntry",
     ),
 ];
 
