@@ -32,6 +32,8 @@ pub async fn serve(
         return Err(text(StatusCode::BAD_REQUEST, why));
     }
     caller.require(Action::UpdateApps, &Object::app(&app))?;
+    // Sealing changes no app, and previews need it too. The scheduler audits the deployment.
+    caller.audit_only_refusals();
     let root = match stored_root(&master).map_err(IntoAnswer::into_answer)? {
         Some(root) => root,
         // A task of its own holds the lock until the key is stored, even if the caller hangs up.

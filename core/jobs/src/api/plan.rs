@@ -1,6 +1,7 @@
 //! What an [`Intent`](crate::Intent) would do.
 
 use super::job::{Job, JobName};
+use super::request::Post;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -63,10 +64,10 @@ pub struct Definition {
 }
 
 /// Whether a plan requires the parents and the named volumes of its jobs to exist.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Prerequisites {
+#[derive(Clone, Copy, Debug)]
+pub enum Prerequisites<'a> {
     /// They must exist, as they must when the intent is applied.
     Required,
-    /// Other changes come first, and may create them.
-    Assumed,
+    /// Other changes come first. They post these jobs, and may define any named volume.
+    After(&'a [Post]),
 }

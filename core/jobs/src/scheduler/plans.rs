@@ -50,7 +50,7 @@ impl Jobs {
         &self,
         intent: &Intent,
         requester: &Requester,
-        prerequisites: Prerequisites,
+        prerequisites: Prerequisites<'_>,
         now: Now,
     ) -> Result<Plan, Error> {
         self.authorize(intent, requester)?;

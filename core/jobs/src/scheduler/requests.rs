@@ -7,7 +7,7 @@ use crate::{
     Done, Error, Intent, Job, JobName, JobStatus, Orphans, Output, Phase, Post, Prerequisites,
     Trigger,
 };
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::ToString;
 use alloc::sync::Arc;
@@ -32,18 +32,14 @@ impl Jobs {
     pub(super) fn check_with(
         &self,
         intent: &Intent,
-        prerequisites: Prerequisites,
+        prerequisites: Prerequisites<'_>,
     ) -> Result<(), Error> {
         match intent {
             _ if self.config.is_trial => Err(Error::Trial),
             Intent::Post(posts) => {
-                let are_required = prerequisites == Prerequisites::Required;
-                match graph::check(posts, &self.table, &self.children, self.config.jobs_max) {
-                    Err(Error::UnknownParent { .. }) if !are_required => {}
-                    checked => checked?,
-                }
+                self.check_graph(posts, prerequisites)?;
                 for post in posts {
-                    if are_required {
+                    if matches!(prerequisites, Prerequisites::Required) {
                         self.check_volumes(&post.job)?;
                     }
                     self.check_hidden_mounts(&post.job)?;
@@ -86,6 +82,21 @@ impl Jobs {
     pub fn check_posts(posts: &[Post]) -> Result<(), Error> {
         let (table, children) = Default::default();
         graph::check(posts, &table, &children, usize::MAX)
+    }
+
+    fn check_graph(&self, posts: &[Post], prerequisites: Prerequisites<'_>) -> Result<(), Error> {
+        let most = self.config.jobs_max;
+        let check = |all: &[Post]| graph::check(all, &self.table, &self.children, most);
+        match (check(posts), prerequisites) {
+            // The earlier jobs are added only now, because they count against the limits of their
+            // own requests.
+            (Err(Error::UnknownParent { .. }), Prerequisites::After(earlier)) => {
+                let all = earlier.iter().chain(posts);
+                let last = BTreeMap::from_iter(all.map(|post| (&post.job.name, post)));
+                check(&Vec::from_iter(last.into_values().cloned()))
+            }
+            (checked, _) => checked,
+        }
     }
 
     fn check_volumes(&self, job: &Job) -> Result<(), Error> {

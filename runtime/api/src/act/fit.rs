@@ -26,6 +26,11 @@ pub enum RoomQuestion {
         definition: Value,
         replaced: Vec<String>,
     },
+    /// The rollback of the deployment with this id.
+    Rollback {
+        framework_id: String,
+        deployment: String,
+    },
     /// Whether one run of the job with this definition fits in the cluster.
     Run { framework_id: String, job: Value },
     /// Whether the tasks on the agents with these ids fit on other agents.

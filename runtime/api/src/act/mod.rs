@@ -7,7 +7,7 @@ mod form;
 pub mod operations;
 mod preemptible;
 mod preview;
-mod reactivate;
+pub(crate) mod reactivate;
 mod room;
 
 pub(crate) use data::add_effects;

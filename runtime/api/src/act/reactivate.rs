@@ -42,6 +42,12 @@ impl Effect {
     }
 }
 
+/// Why the master would refuse to reactivate each of these agents. `None` if it accepts any.
+pub(crate) fn refusal(agents: &[&Agent]) -> Option<String> {
+    let is_accepted = |agent| matches!(Effect::on(agent), Effect::Reactivated | Effect::Later);
+    (!agents.iter().copied().any(is_accepted)).then(|| effects(agents).join(" "))
+}
+
 pub(super) fn effects(agents: &[&Agent]) -> Vec<String> {
     let mut hosts: BTreeMap<Effect, Vec<&str>> = BTreeMap::new();
     for agent in agents {

@@ -192,6 +192,7 @@ impl Difference<'_> {
         self.path.starts_with("env")
             || self.path == "containers"
             || self.path.starts_with("files")
+            || self.path.starts_with("sealed")
             || has("].files")
             || has(".parameters")
             || has(".environment")

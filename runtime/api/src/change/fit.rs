@@ -15,6 +15,14 @@ pub(super) fn of_app(preview: &mut Preview, scheduler: &Scheduler, change: &Chan
     let replaced =
         effects.filter(|(_, effect)| matches!(effect, Effect::Replace { .. } | Effect::Run));
     let replaced = Vec::from_iter(replaced.map(|(app, _)| app.clone()));
+    let define = |definition| {
+        let definition = with_instances(definition, part);
+        if part.is_new || !replaced.is_empty() {
+            AppQuestion::Define(definition)
+        } else {
+            AppQuestion::Adjust(definition)
+        }
+    };
     let (arguments, question) = match change {
         Change::Scale { instances, .. } => {
             let arguments = vec!["--scale".into(), format!("{id}={instances}")];
@@ -23,13 +31,16 @@ pub(super) fn of_app(preview: &mut Preview, scheduler: &Scheduler, change: &Chan
         Change::Destroy { .. } => (Vec::new(), AppQuestion::Destroy),
         Change::Restart { .. } => (vec!["--restart".into(), id.clone()], AppQuestion::Restart),
         Change::PutApp { definition } | Change::PutPod { definition } => {
-            let definition = with_instances(definition, part);
-            let question = if part.is_new || !replaced.is_empty() {
-                AppQuestion::Define(definition)
-            } else {
-                AppQuestion::Adjust(definition)
-            };
-            (vec!["FILE".into()], question)
+            (vec!["FILE".into()], define(definition))
+        }
+        Change::Revert { .. } if let Some(definition) = &part.reverted => {
+            (Vec::new(), define(definition))
+        }
+        Change::Rollback { deployment } => {
+            return preview.ask_for_room(RoomQuestion::Rollback {
+                framework_id,
+                deployment: deployment.clone(),
+            });
         }
         Change::PutGroup { definition } => {
             rehearse(preview, scheduler, vec!["FILE".into()]);

@@ -198,6 +198,13 @@ pub fn apply(context: &Context<'_>, request: &ActRequest) -> Result<Acted, Stop>
             None => Err(Need::Act(act.clone()).into()),
         };
     }
+    // A real request goes to the master even so, because this view of the cluster may lag.
+    if let Act::Reactivate { agents } = act {
+        let agents = Vec::from_iter(agents.iter().filter_map(|id| context.cluster.agent(id)));
+        if let Some(why) = act::reactivate::refusal(&agents) {
+            return Err(Refusal::Rejected(why).into());
+        }
+    }
     complete(context, act, &mut preview)?;
     match mismatch {
         Some(mismatch) if !request.dry_run => {

@@ -152,13 +152,15 @@ pub(crate) fn apply_on(
     for change in &mut changes {
         change.resolve_agent(to.cluster())?;
     }
+    let has_earlier = options.dry_run && !options.earlier.is_empty();
+    let earlier_jobs = (options.earlier.iter()).filter(|one| tepui_formats::is_job(one));
     let order = Order {
         changes,
         force: options.force,
         start_empty: options.start_empty.clone(),
         basis: Some(options.expect.clone()).filter(|expect| !expect.is_empty()),
         key: options.key.clone(),
-        has_earlier: options.dry_run && !options.earlier.is_empty(),
+        earlier_jobs: has_earlier.then(|| earlier_jobs.cloned().collect()),
     };
     let is_list = matches!(change, Change::All { .. });
     let worded = |plan: &Plan, to: &Connection<'_>| {

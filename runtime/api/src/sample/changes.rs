@@ -280,6 +280,7 @@ fn add_named_volumes(change: &Change, part: &mut Part) {
                 defined("/shop/files", VolumeChange::Add(Some(1024))),
             ];
             data.left.push(LeftData {
+                copies: 1,
                 owner: owner("/shop/data"),
                 paths: vec![String::from("/data")],
                 hosts: vec![String::from("agent-0001")],

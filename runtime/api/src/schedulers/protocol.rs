@@ -54,9 +54,9 @@ pub struct Order {
     pub basis: Option<String>,
     /// An order with the key of an earlier one gets that one's result, and changes nothing.
     pub key: Option<String>,
-    /// For a plan: whether other definitions are deployed first. They may define what it lacks.
+    /// For a plan: the jobs among the definitions that are deployed first. `None` if nothing is.
     #[serde(default)]
-    pub has_earlier: bool,
+    pub earlier_jobs: Option<Vec<serde_json::Value>>,
 }
 
 impl Order {

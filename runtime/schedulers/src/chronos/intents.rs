@@ -10,8 +10,8 @@ use tepui_api::change::words::jobs::Subject;
 use tepui_core::access::{Action, Object};
 use tepui_core::wire;
 use tepui_jobs::{
-    Answer, Apply, Denied, Done, Error, Intent, Job, JobName, Jobs, Plan, Prerequisites, Request,
-    Requester,
+    Answer, Apply, Denied, Done, Error, Intent, Job, JobName, Jobs, Plan, Post, Prerequisites,
+    Request, Requester,
 };
 use tepui_process::access::Caller;
 use tepui_queue::Request as ToQueue;
@@ -53,16 +53,19 @@ impl Api {
         }
     }
 
-    /// The outer error is a missing permission, or a failure of the instance.
+    /// If other changes come first, `earlier` has their jobs. The outer error is a missing
+    /// permission, or a failure of the instance.
     pub(super) async fn plan(
         &self,
         wish: Wish,
-        prerequisites: Prerequisites,
+        earlier: Option<Vec<Post>>,
     ) -> Result<Result<Plan, Error>, Refusal> {
         self.check_segments(&wish)?;
         let api = self.clone();
         let plan = self.instance.read(move |jobs: &Jobs, now| {
             api.authorize(jobs, &wish)?;
+            let prerequisites =
+                (earlier.as_deref()).map_or(Prerequisites::Required, Prerequisites::After);
             jobs.plan(&wish.intent, &api.requester(), prerequisites, now)
         });
         match plan.await? {

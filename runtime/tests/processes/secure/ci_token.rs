@@ -185,7 +185,13 @@ fn sealed_variables_need_only_deploy_and_open_only_for_their_app() {
         "sealedEnv": { "KEY": "hunter2" },
     });
     let path = file(&cluster, "check.json", &check);
+    says(holder(&cluster, &shop), &format!("run {path} --dry-run"));
     says(holder(&cluster, &shop), &format!("run {path}"));
+    let audit = until("the deployment is audited", || {
+        let audit = says(cluster.command(), "audit --principal shop");
+        Some(audit).filter(|text| text.contains("update_apps"))
+    });
+    assert_eq!(audit.matches("update_apps").count(), 1, "{audit}");
     assert!(says(holder(&cluster, &shop), "apps /shop").contains("completed"));
     ends(holder(&cluster, &bank), &format!("run {path}"), 5);
     let shown = cluster.says(&["apps", "/shop/check", "--json"]);

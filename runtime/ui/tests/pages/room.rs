@@ -143,6 +143,13 @@ fn each_change_of_a_list_has_its_own_verdict() {
 }
 
 #[test]
+fn a_dry_run_fails_if_no_agent_can_be_reactivated() {
+    let body = json!({ "do": "reactivate", "agents": ["d3f1-S1"], "dry_run": true }).to_string();
+    let response = TestRequest::post("/tepui/v1/act", &body).answer(&sample::cluster(Size::Small));
+    assert_eq!(response.status, 409, "{}", text(&response));
+}
+
+#[test]
 fn a_reactivation_promises_tasks_only_where_they_can_start() {
     let address = "/ui/act?do=reactivate&agent=d3f1-S1&agent=d3f1-S7&agent=d3f1-S12&agent=d3f1-S21";
     let page = text(&TestRequest::get(address).answer(&sample::cluster(Size::Small)));

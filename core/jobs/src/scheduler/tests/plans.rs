@@ -151,14 +151,19 @@ fn a_plan_has_the_real_next_run_and_the_runs_that_it_cancels() {
 }
 
 #[test]
-fn a_plan_requires_a_parent_unless_other_changes_come_first() {
+fn a_plan_requires_a_parent_unless_an_earlier_change_posts_it() {
     let bench = Bench::new();
     let orphan = put(child("b", &["a"]));
     let refused = bench.plan(&orphan);
     assert!(matches!(refused, Err(Error::UnknownParent { .. })));
     let requester = Requester::administrator();
-    let assumed = (bench.jobs).plan(&orphan, &requester, Prerequisites::Assumed, bench.now);
-    assert!(assumed.is_ok());
+    let after = |name| {
+        let earlier = [Job::new(super::name(name), Trigger::Manual, "true").into()];
+        let prerequisites = Prerequisites::After(&earlier);
+        (bench.jobs).plan(&orphan, &requester, prerequisites, bench.now)
+    };
+    assert!(after("a").is_ok());
+    assert!(matches!(after("c"), Err(Error::UnknownParent { .. })));
 }
 
 #[test]

@@ -3,11 +3,11 @@
 use super::{AppQuestion, RoomAnswer, RoomQuestion};
 use crate::text::counted;
 use serde_json::Value;
-use tepui_apps::{AppChange, Change, Mode, PathId};
+use tepui_apps::{AppChange, Change, DeploymentId, Mode, PathId};
 use tepui_capacity::{Capacity, Cause, Error, Outage, Preempted, Shortfall, Verdict, impact};
 use tepui_core::ids::{AgentId, FrameworkId};
 use tepui_core::words::some_of;
-use tepui_export::{Export, Framework, Gap, Jobs, Task};
+use tepui_export::{Export, Framework, Jobs, Task};
 use tepui_jobs::Job;
 
 /// The planner's step limit. It is far below the default, because a request is waiting for the
@@ -85,15 +85,10 @@ impl RoomQuestion {
     fn try_answer(&self, export: &Export) -> Result<RoomAnswer, Failure> {
         let mut capacity = Capacity::of(export)?;
         capacity.set_steps(STEPS_MAX);
-        self.ask(&mut capacity, export, &mut Vec::new())
+        self.ask(&mut capacity, export)
     }
 
-    fn ask(
-        &self,
-        capacity: &mut Capacity<'_>,
-        export: &Export,
-        earlier_jobs: &mut Vec<Job>,
-    ) -> Result<RoomAnswer, Failure> {
+    fn ask(&self, capacity: &mut Capacity<'_>, export: &Export) -> Result<RoomAnswer, Failure> {
         match self {
             RoomQuestion::App {
                 framework_id,
@@ -121,9 +116,17 @@ impl RoomQuestion {
                 let answer = of_change(capacity, &scheduler, &change, lacks_room_for_member)?;
                 Ok(answer.with_orphans(&orphans))
             }
+            RoomQuestion::Rollback {
+                framework_id,
+                deployment,
+            } => {
+                let scheduler = FrameworkId::new(framework_id)?;
+                let change = Change::Rollback(DeploymentId::new(deployment));
+                of_change(capacity, &scheduler, &change, lacks_room_for_member)
+            }
             RoomQuestion::Run { framework_id, job } => {
                 let scheduler = FrameworkId::new(framework_id)?;
-                of_run(capacity, export, &scheduler, job, earlier_jobs)
+                of_run(capacity, export, &scheduler, job)
             }
             RoomQuestion::Drain(ids) => of_drain(capacity, export, ids),
             RoomQuestion::After(earlier, question) => {
@@ -138,21 +141,20 @@ impl RoomQuestion {
                         if capacity.assume(&scheduler, &change).is_err() {
                             capacity.assume(&scheduler, &without_domains(change))?;
                         }
-                    } else if let Some(job) = read_job(export, &scheduler, definition) {
-                        if runs_at_once(definition) {
-                            capacity.assume_run(&scheduler, &job)?;
-                        }
-                        earlier_jobs.push(job);
+                    } else if let Some(job) = read_job(export, &scheduler, definition)
+                        && runs_at_once(definition)
+                    {
+                        capacity.assume_run(&scheduler, &job)?;
                     }
                 }
-                question.ask(capacity, export, earlier_jobs)
+                question.ask(capacity, export)
             }
             RoomQuestion::InOrder(questions) => {
                 capacity.set_steps(STEPS_MAX * questions.len().min(BUDGETS_MAX) as u64);
                 let mut each = Vec::new();
                 let mut rest = RoomAnswer::default();
                 for question in questions {
-                    match question.ask(capacity, export, earlier_jobs) {
+                    match question.ask(capacity, export) {
                         Ok(answer) => each.push(answer),
                         // What this change takes from the later ones is unknown too.
                         Err(why) => {
@@ -217,19 +219,11 @@ fn of_run(
     export: &Export,
     scheduler: &FrameworkId,
     definition: &Value,
-    earlier: &[Job],
 ) -> Result<RoomAnswer, Failure> {
     // Leave an invalid job to the scheduler, which rejects it with a better message.
     let Some(job) = read_job(export, scheduler, definition) else {
         return Ok(RoomAnswer::default());
     };
-    if let Some(jobs) = jobs_of(export, scheduler)
-        && !export.gaps.contains(&Gap::HiddenJobs)
-        && let Err(why) = jobs.check_parents(&job, earlier)
-    {
-        let sentence = format!("The scheduler would refuse it: {why}.");
-        return Ok(RoomAnswer::decided(false, sentence));
-    }
     let waits = |all: &[Shortfall]| format!("Does not fit now: a run would wait. {}", all[0].why);
     let fits = "Fits: there is capacity for a run now.";
     Ok(RoomAnswer::of(capacity.run(scheduler, &job)?, fits, waits))

@@ -152,6 +152,11 @@ pub fn of_outlook(outlook: &DrainOutlook) -> Preview {
         effects.push(format!("{}: {count} ({names}).", sentence(*fate)));
     }
     effects.extend(outlook.warnings.iter().cloned());
+    if outlook.fits() == Some(false) {
+        effects.push(String::from(
+            "Does not fit: some tasks cannot start on another agent.",
+        ));
+    }
     if let Some(tasks) = &outlook.preempted {
         effects.push(format!("The replacements fit by stopping {tasks}."));
     }
@@ -210,6 +215,8 @@ mod tests {
             .unwrap()
             .outlook(&[agent_id(0)]);
         let bound = format!("{}: 1 task (/shop/db).", sentence(Fate::HasVolume));
-        assert_eq!(of_outlook(&outlook).effects, [bound]);
+        let effects = of_outlook(&outlook).effects;
+        assert_eq!((effects.len(), &effects[0]), (2, &bound));
+        assert!(effects[1].starts_with("Does not fit"), "{effects:?}");
     }
 }

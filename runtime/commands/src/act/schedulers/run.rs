@@ -153,17 +153,8 @@ fn deploy_file(
             only => Some(session.shown(only.name())),
         };
         let consent = common.consent;
-        // After other definitions, a plan assumes that all parents exist. Only its verdict checks.
-        let assumes_parents = !earlier.is_empty() && !consent.dry_run;
         match intent.plan_after(session, &common, &earlier) {
             Ok(proposal) => {
-                if assumes_parents
-                    && proposal.planned.preview.fits == Some(false)
-                    && let Some(parent) = missing_parent(session, &changes, &common)
-                {
-                    let text = format!("the parent job {parent} does not exist: create it first");
-                    return Err(Failure::new(code::FAILED, session.shown(&text)));
-                }
                 let planned = proposal.intent.change.each().iter();
                 earlier.extend(planned.filter_map(Change::definition).cloned());
                 proposals.push(proposal);
@@ -173,7 +164,7 @@ fn deploy_file(
                     file.locate_mistakes(session, &common.of)?;
                     if consent.dry_run
                         && consent.must_fit
-                        && missing_parent(session, &changes, &common).is_some()
+                        && lacks_parent(session, &changes, &common)
                     {
                         failure.code = code::DOES_NOT_FIT;
                     }
@@ -216,12 +207,8 @@ fn deploy_file(
     Ok(())
 }
 
-/// A parent of one of the jobs that is neither among them nor stored.
-fn missing_parent(
-    session: &mut Session<'_, '_>,
-    changes: &[Change],
-    common: &Common,
-) -> Option<String> {
+/// Whether a parent of one of the jobs is neither among them nor stored.
+fn lacks_parent(session: &mut Session<'_, '_>, changes: &[Change], common: &Common) -> bool {
     let jobs = || changes.iter().filter(|one| one.api() == Api::Chronos);
     let lists = jobs().filter_map(|job| job.definition()?["parents"].as_array());
     for parent in lists.flatten().filter_map(Value::as_str) {
@@ -229,10 +216,10 @@ fn missing_parent(
             && let Err(failure) = session.get(&common.of.path("jobs", parent))
             && failure.cause == Some(ErrorCode::NotFound)
         {
-            return Some(parent.to_owned());
+            return true;
         }
     }
-    None
+    false
 }
 
 /// Whether a definition after that of `app` has instances to start or to replace.

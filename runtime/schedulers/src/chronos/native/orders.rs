@@ -13,9 +13,7 @@ use tepui_api::change::{CHANGES_MAX, Change, Done, differences};
 use tepui_api::schedulers::protocol::{Order, Outcome, Plan};
 use tepui_api::schedulers::queue::Address;
 use tepui_api::schedulers::{self, jobs};
-use tepui_jobs::{
-    Calendar, Definition, Error, Intent, Job, JobName, Orphans, Prerequisites, QueueChange,
-};
+use tepui_jobs::{Calendar, Definition, Error, Intent, Job, JobName, Orphans, QueueChange};
 use tepui_queue::{Request as ToQueue, SubmissionId};
 
 /// An order, and what it asks of the scheduler.
@@ -140,12 +138,12 @@ fn pointless(change: &Change) -> Refusal {
 }
 
 pub async fn plan(api: &Api, read: ReadOrder) -> Result<Plan, Refusal> {
-    let prerequisites = if read.order.has_earlier {
-        Prerequisites::Assumed
-    } else {
-        Prerequisites::Required
+    let read_earlier = |job| read_job(api, job, now(), &Hints::default());
+    let earlier = match &read.order.earlier_jobs {
+        Some(jobs) => Some(jobs.iter().map(read_earlier).collect::<Result<_, _>>()?),
+        None => None,
     };
-    let plan = api.plan(read.wish, prerequisites).await?.map_err(refusal)?;
+    let plan = api.plan(read.wish, earlier).await?.map_err(refusal)?;
     masked(api, &read.order, &read.defined, plan).await
 }
 

@@ -121,7 +121,9 @@ async fn a_list_of_jobs_is_stored_whole_or_not_at_all() {
     for route in ["plan", "apply"] {
         assert_eq!(client.order(route, &orphan).await.0, 400);
     }
-    orphan["has_earlier"] = json!(true);
+    orphan["earlier_jobs"] = json!([]);
+    assert_eq!(client.order("plan", &orphan).await.0, 400);
+    orphan["earlier_jobs"] = json!([{ "name": "missing", "command": "true", "manual": true }]);
     assert_eq!(client.plan(&orphan).await.parts.len(), 2);
     assert_eq!(client.order("apply", &orphan).await.0, 400);
     assert_eq!(client.get("jobs").await, json!([]));

@@ -22,7 +22,7 @@ use tepui_api::change::words::jobs::Work;
 use tepui_api::schedulers::queue::{ListSubmissions, Listed, ShowSubmission, SubmissionDetail};
 use tepui_core::access::{Action, Object};
 use tepui_core::time::Now;
-use tepui_jobs::{Intent, Job, Jobs, Prerequisites};
+use tepui_jobs::{Intent, Job, Jobs};
 use tepui_process::access::Caller;
 use tepui_queue::{
     Done, Error, INDEX_MAX, MemberState, MemberStatus, Queue, Request, Submission, SubmissionId,
@@ -185,7 +185,7 @@ async fn submit(api: &Api, body: Bytes, is_dry_run: bool) -> Result<Response, Re
         hints.add(hint);
     }
     if is_dry_run {
-        api.plan(wish, Prerequisites::Required).await??;
+        api.plan(wish, None).await??;
         return Ok(respond(&json!({
             "members": work.members,
             "cpus": work.cpus,

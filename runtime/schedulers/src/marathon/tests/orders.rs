@@ -300,6 +300,36 @@ async fn a_revert_accepts_the_short_name_of_a_version() {
 }
 
 #[tokio::test]
+async fn the_plan_of_a_revert_has_its_sizes_for_the_capacity_check_and_no_values() {
+    let api = Api::start();
+    let first = put("/web", &json!({ "cpus": 3, "env": { "KEY": "hunter2" } }));
+    let version = api.settle(first).await.version.unwrap();
+    api.settle(put("/web", &json!({ "cpus": 1 }))).await;
+    let revert = order(&[json!({ "do": "revert", "app": "web", "version": version })]);
+    let plan = api.expect(200, PLAN, json!(revert)).await;
+    assert!(!plan.to_string().contains("hunter2"), "{plan}");
+    let Plan::Apps(plan) = serde_json::from_value(plan).unwrap() else {
+        panic!("it is about an app")
+    };
+    let reverted = tepui_formats::apps(plan.parts[0].reverted.as_ref().unwrap()).unwrap();
+    assert_eq!(reverted[0].cpus.to_string(), "3");
+}
+
+#[tokio::test]
+async fn a_suspended_app_has_no_instances_to_replace() {
+    let api = Api::start();
+    api.settle(put("/web", &json!({ "instances": 0 }))).await;
+    let larger = |count: u32| put("/web", &json!({ "instances": count, "mem": 256 }));
+    let effects = api.effects_of(larger(2)).await;
+    assert!(effects.contains("Starts 2 instances of /web."), "{effects}");
+    let effects = api.effects_of(larger(0)).await;
+    assert!(
+        effects.contains("No instance starts or stops."),
+        "{effects}"
+    );
+}
+
+#[tokio::test]
 async fn a_deployment_in_progress_yields_only_to_force_or_a_stop() {
     let api = Api::start();
     api.make(put("/web", &json!({}))).await;

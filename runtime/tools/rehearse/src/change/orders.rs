@@ -276,7 +276,10 @@ impl Planner<'_> {
             let changes: Result<_, _> = list.into_iter().map(read_app_or_group).collect();
             self.deploy(changes?)?;
         }
-        jobs.into_iter().try_for_each(|job| self.define_job(job))
+        let lists = tepui_formats::split_at_repeats(jobs, |one| *one);
+        lists
+            .into_iter()
+            .try_for_each(|list| self.define_jobs(&list))
     }
 
     fn deploy(&mut self, mut changes: Vec<Change>) -> Result<(), String> {
@@ -303,20 +306,32 @@ impl Planner<'_> {
         Ok(())
     }
 
-    fn define_job(&mut self, definition: &Value) -> Result<(), String> {
+    /// The jobs are posted together, so a parent may follow its child.
+    fn define_jobs(&mut self, definitions: &[&Value]) -> Result<(), String> {
+        let jobs: Result<Vec<_>, _> = definitions.iter().map(|one| self.read_job(one)).collect();
+        let jobs = jobs?;
+        for job in &jobs {
+            self.orders.jobs.retain(|earlier| earlier.name != job.name);
+            self.orders.jobs.push(tepui_export::without_program(job));
+        }
+        if let Some(stored) = self.cluster.framework_of_jobs().and_then(Framework::jobs)
+            && !self.cluster.export.gaps.contains(&Gap::HiddenJobs)
+        {
+            for job in &jobs {
+                let checked = stored.check_parents(job, &self.orders.jobs);
+                checked.map_err(|error| error.to_string())?;
+            }
+        }
+        Ok(())
+    }
+
+    fn read_job(&self, definition: &Value) -> Result<tepui_jobs::Job, String> {
         self.cluster.jobs_role().ok_or_else(no_scheduler)?;
         let size = (self.cluster.framework_of_jobs()).and_then(|one| one.jobs()?.default_size);
         let read = tepui_formats::job_with_size(definition, size, self.cluster.export.taken_at);
         let job = read.map_err(|error| error.to_string())?;
         job.validate().map_err(|error| error.to_string())?;
-        if let Some(jobs) = self.cluster.framework_of_jobs().and_then(Framework::jobs)
-            && !self.cluster.export.gaps.contains(&Gap::HiddenJobs)
-        {
-            (jobs.check_parents(&job, &self.orders.jobs)).map_err(|error| error.to_string())?;
-        }
-        self.orders.jobs.retain(|earlier| earlier.name != job.name);
-        self.orders.jobs.push(tepui_export::without_program(&job));
-        Ok(())
+        Ok(job)
     }
 
     fn restart(&mut self, app: &App, is_broken: bool) -> Result<(), String> {

@@ -126,7 +126,13 @@ fn definition_text(volume: &DefinedVolume) -> String {
 
 fn left_text(left: &LeftData) -> String {
     let place = listed("at", &left.paths) + &listed("on", &left.hosts);
-    let volume = subject(&left.owner) + &place;
+    let volume = match left.copies {
+        0 | 1 => subject(&left.owner) + &place,
+        count => format!(
+            "Each of the {count} volumes of {}{place}",
+            shown(&left.owner)
+        ),
+    };
     let fate = match left.fate {
         DataFate::Deleted => return format!("{volume} is removed. Its data is DELETED."),
         DataFate::StaysDefined => String::from("It stays in its group, with its data."),
@@ -176,8 +182,14 @@ fn deleted_data_is_not_called_left_behind() {
         owner: PathId::parse("/db").unwrap(),
         paths: vec![String::from("/data")],
         hosts: vec![String::from("one")],
+        copies: 1,
         fate: DataFate::Deleted,
     };
+    let several = LeftData {
+        copies: 2,
+        ..left.clone()
+    };
+    assert!(left_text(&several).starts_with("Each of the 2 volumes of /db at /data on one is"));
     let data = Data {
         left: vec![left],
         ..Data::default()

@@ -30,11 +30,22 @@ pub(super) fn say_effects(preview: &mut Preview, change: &Change, part: &Part, i
                 surplus,
                 format!("Replaces the old instances of {app} when you resume it."),
             ),
+            // No instance runs before the change, and none after it.
+            Effect::Replace {
+                outdated: 0,
+                surplus: 0,
+                pace: None,
+            } => continue,
+            Effect::Replace { outdated: 0, .. } if !is_group && part.instances[0] == 0 => {
+                let count = instances(part.instances[1]);
+                (0, format!("Starts {count} of {app}."))
+            }
             Effect::Replace { outdated, pace, .. } => {
                 let pace = pace.filter(|_| !is_group).map(pace_text);
                 let pace = pace.unwrap_or_default();
                 (outdated, format!("Replaces all instances of {app}.{pace}"))
             }
+            Effect::Remove { running: 0 } => (0, format!("Removes {app}. No instance runs.")),
             Effect::Remove { running } => (
                 running,
                 format!("Stops all instances of {app}, and removes it."),

@@ -35,6 +35,9 @@ pub struct Part {
     pub is_autoscaled: bool,
     /// For a revert: the full name of the version.
     pub version: String,
+    /// For a revert: that version without its programs, for the capacity check. Exports lack the
+    /// versions that no task runs.
+    pub reverted: Option<serde_json::Value>,
     pub settings: Vec<Setting>,
     /// The effect on each app of the deployment, in the order of its steps.
     pub effects: Vec<(String, Effect)>,
@@ -182,6 +185,8 @@ pub struct LeftData {
     pub owner: PathId,
     pub paths: Vec<String>,
     pub hosts: Vec<String>,
+    /// How many instances have their own copy. It is 1 for a named volume.
+    pub copies: usize,
     pub fate: DataFate,
 }
 

@@ -148,6 +148,7 @@ pub fn add(
             owner: left.owner.id().clone(),
             paths: left.paths.iter().cloned().collect(),
             hosts: hosts.into_iter().cloned().collect(),
+            copies: left.copies.len(),
             fate: left.fate,
         });
     }

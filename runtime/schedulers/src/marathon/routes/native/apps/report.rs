@@ -483,6 +483,11 @@ impl SubjectFacts {
             }
             let written = change.definition().unwrap_or(&serde_json::Value::Null);
             part.settings = differences::of_apps(&old, &new, written);
+            if let Ordered::Revert { .. } = change {
+                new.take_program();
+                new.set_program("reverted");
+                part.reverted = Some(tepui_formats::write_app(&new));
+            }
         }
     }
 }
