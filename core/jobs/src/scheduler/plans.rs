@@ -29,7 +29,9 @@ enum Fact<'a> {
     Run(&'a JobName, Option<Revision>, &'a [JobName]),
     Kill(&'a JobName, Option<Revision>, &'a [u64]),
     Release(&'a JobName, Option<Revision>),
-    Delete(&'a JobName, Option<Revision>, &'a [JobName]),
+    /// The flag says whether it kills a run. Which run is left out, so that a job that always has
+    /// one can be deleted.
+    Delete(&'a JobName, Option<Revision>, &'a [JobName], bool),
     Record(&'a JobName),
     Submit,
     Cancel(SubmissionId),
@@ -227,7 +229,11 @@ impl Jobs {
             Effect::Run { name, children } => Fact::Run(name, revision(name), children),
             Effect::Kill { name, runs } => Fact::Kill(name, revision(name), runs),
             Effect::Release { name } => Fact::Release(name, revision(name)),
-            Effect::Delete { name, children, .. } => Fact::Delete(name, revision(name), children),
+            Effect::Delete {
+                name,
+                children,
+                runs,
+            } => Fact::Delete(name, revision(name), children, !runs.is_empty()),
             Effect::Record { name } => Fact::Record(name),
             Effect::Queue(effect) => match effect.change {
                 Change::Submit { .. } | Change::Repeat { .. } => Fact::Submit,

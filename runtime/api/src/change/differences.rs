@@ -201,9 +201,13 @@ impl Difference<'_> {
     }
 }
 
-/// Whether a setting that is added or removed as a whole contains parameters or variables.
+/// Whether a setting that is added or removed as a whole contains parameters, variables, or a URL
+/// with a login or a query.
 fn contains_secrets(value: &Value) -> bool {
     match value {
+        Value::String(text) => {
+            (text.split_once("://")).is_some_and(|(_, rest)| rest.contains(['@', '?']))
+        }
         Value::Array(items) => items.iter().any(contains_secrets),
         Value::Object(keys) => keys.iter().any(|(key, inner)| match key.as_str() {
             "parameters" | "environment" => {

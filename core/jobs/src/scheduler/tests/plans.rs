@@ -122,6 +122,15 @@ fn runs_and_a_new_leader_leave_the_plan_of_a_put_valid() {
 }
 
 #[test]
+fn the_confirmed_deletion_of_an_idle_job_spares_a_run() {
+    let mut bench = Bench::new();
+    bench.post(manual("a"));
+    let deletion = bench.confirmation(delete("a"));
+    bench.run_now("a");
+    bench.assert_stale(deletion);
+}
+
+#[test]
 fn a_confirmed_kill_spares_a_later_run_and_a_retry_undoes_no_cancellation() {
     let mut bench = Bench::new();
     bench.post(manual("a"));

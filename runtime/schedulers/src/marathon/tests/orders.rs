@@ -316,6 +316,34 @@ async fn the_plan_of_a_revert_has_its_sizes_for_the_capacity_check_and_no_values
 }
 
 #[tokio::test]
+async fn an_app_before_its_group_keeps_its_own_effects() {
+    let api = Api::start();
+    let group = json!({ "do": "put-group", "definition": { "id": "/shop", "apps": [app("db")] } });
+    let done = api
+        .try_order(&order(&[put("/shop/web", &json!({})), group]))
+        .await
+        .unwrap();
+    assert!(!done.done.contains("unchanged"), "{}", done.done);
+}
+
+#[tokio::test]
+async fn a_preview_hides_the_logins_of_urls() {
+    let api = Api::start();
+    let fetching = |password: &str| {
+        let uri = format!("https://me:{password}@files.example/a");
+        put("/web", &json!({ "fetch": [{ "uri": uri }] }))
+    };
+    api.settle(fetching("hunter2")).await;
+    for change in [fetching("hunter3"), put("/web", &json!({}))] {
+        let effects = api.effects_of(change).await;
+        assert!(
+            effects.contains("fetch") && !effects.contains("hunter"),
+            "{effects}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn a_suspended_app_has_no_instances_to_replace() {
     let api = Api::start();
     api.settle(put("/web", &json!({ "instances": 0 }))).await;

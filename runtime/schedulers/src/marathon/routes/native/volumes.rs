@@ -81,7 +81,7 @@ pub async fn plan(call: &Call, order: Order) -> Result<Plan, Error> {
         dry_run: true,
         ..Terms::default()
     };
-    let change = translate(call, &only_change(&order)?).await?;
+    let change = translate(call, &only_change(call, &order)?).await?;
     match call.submit_volumes(change, &terms).await? {
         Ok(Reply::Planned(plan)) => preview(call, &plan).await,
         Ok(_) => unreachable!("the answer to Request::Plan is Reply::Planned"),
@@ -90,7 +90,7 @@ pub async fn plan(call: &Call, order: Order) -> Result<Plan, Error> {
 }
 
 pub async fn apply(call: &Call, order: Order) -> Result<Outcome, Error> {
-    let change = only_change(&order)?;
+    let change = only_change(call, &order)?;
     let applied = |effects: &[VolumeEffect]| {
         let done = words::volumes::done(&change, effects, Moment::from(write::now().0));
         Ok(Outcome::Applied(Box::new(done)))
@@ -123,15 +123,15 @@ pub async fn apply(call: &Call, order: Order) -> Result<Outcome, Error> {
     }
 }
 
-/// The order's change. An operation without an id gets one, which a repeated order shares.
-fn only_change(order: &Order) -> Result<Change, Error> {
+/// The order's change. An operation without an id gets one, which its caller's repetition shares.
+fn only_change(call: &Call, order: &Order) -> Result<Change, Error> {
     let [change] = &order.changes[..] else {
         let text = "A change of volumes cannot be combined with others. Send it separately.";
         return Err(Error::bad_request(text));
     };
     let mut change = change.clone();
     match &order.key {
-        Some(key) => change.name_operation(key),
+        Some(key) => change.name_operation(&(call.caller.name(), key)),
         None => change.name_operation(&std::time::SystemTime::now()),
     }
     Ok(change)

@@ -184,9 +184,16 @@ impl Facts {
         })
     }
 
-    /// The last change that is about `id`. It decides, as in the scheduler.
+    /// The change that is about `id`: that of the app itself, or else of the nearest group around
+    /// it. Among equals, the last one decides, as in the scheduler.
     fn index_of(&self, id: &PathId) -> Option<usize> {
-        self.subjects.iter().rposition(|one| one.target.has(id))
+        let targets = self.subjects.iter().map(|one| &one.target).enumerate();
+        let about = targets.filter(|(_, target)| target.has(id));
+        let nearest = about.max_by_key(|(_, target)| match target {
+            Target::App(own) | Target::Group(own) => own.as_str().len(),
+            Target::Deployment(_) => 0,
+        });
+        nearest.map(|(index, _)| index)
     }
 
     pub fn report(&self, order: &Order, caller: &Caller, reclaims_early: bool) -> Plan {
