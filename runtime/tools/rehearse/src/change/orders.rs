@@ -325,7 +325,7 @@ impl Planner<'_> {
         Ok(())
     }
 
-    fn read_job(&self, definition: &Value) -> Result<tepui_jobs::Job, String> {
+    fn read_job(&self, definition: &Value) -> Result<Job, String> {
         self.cluster.jobs_role().ok_or_else(no_scheduler)?;
         let size = (self.cluster.framework_of_jobs()).and_then(|one| one.jobs()?.default_size);
         let read = tepui_formats::job_with_size(definition, size, self.cluster.export.taken_at);
