@@ -95,6 +95,7 @@ fn volumes_of_lost_hosts_do_not_expire(bench: &mut Bench) -> Checked {
         bench.configure(|config| config.keep_volumes = 2 * DAY)?;
     }
     let (mut app, key, host) = database(bench)?;
+    let cpus_of_one = bench.cluster.reserved("cpus");
     match way {
         0 => {
             bench.lose_host(host, TaskState::GoneByOperator)?;
@@ -132,6 +133,9 @@ fn volumes_of_lost_hosts_do_not_expire(bench: &mut Bench) -> Checked {
     bench.within(11 * MINUTE, "the return of the volume is a warning", |b| {
         warnings(b) == [false]
     })?;
+    bench.within(MINUTE, "the returned volume holds no CPUs", |b| {
+        b.cluster.reserved("cpus") == cpus_of_one
+    })?;
     bench.maybe_fail_over()?;
     bench.stays(40 * DAY, "the app stays on its new volume", |b| {
         runs_on(b, &app, &new)
@@ -167,6 +171,9 @@ fn replace_before_the_loss_is_noticed(
     bench.maybe_fail_over()?;
     bench.wait_up_to(MINUTE)?;
     bench.lose_host(host, TaskState::Unreachable)?;
+    bench.within(MINUTE, "the replaced volume counts as lost", |b| {
+        listed(b, key).is_some_and(|view| view.retention == Retention::Lost)
+    })?;
     bench.cluster.activate_all();
     bench.scale(app, 1)?;
     Ok(())
