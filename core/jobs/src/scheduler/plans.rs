@@ -29,8 +29,8 @@ enum Fact<'a> {
     Run(&'a JobName, Option<Revision>, &'a [JobName]),
     Kill(&'a JobName, Option<Revision>, &'a [u64]),
     Release(&'a JobName, Option<Revision>),
-    /// The flag says whether it kills a run. Which run is left out, so that a job that always has
-    /// one can be deleted.
+    /// The flag says whether the job has an active run. The run's id is not included, because a
+    /// job that runs often would then make each confirmation stale.
     Delete(&'a JobName, Option<Revision>, &'a [JobName], bool),
     Record(&'a JobName),
     Submit,

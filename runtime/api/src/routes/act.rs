@@ -198,7 +198,7 @@ pub fn apply(context: &Context<'_>, request: &ActRequest) -> Result<Acted, Stop>
             None => Err(Need::Act(act.clone()).into()),
         };
     }
-    // A real request goes to the master even so, because this view of the cluster may lag.
+    // A dry run must fail if the master would refuse the real request.
     if let Act::Reactivate { agents } = act {
         let agents = Vec::from_iter(agents.iter().filter_map(|id| context.cluster.agent(id)));
         if let Some(why) = act::reactivate::refusal(&agents) {

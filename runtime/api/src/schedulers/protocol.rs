@@ -54,7 +54,8 @@ pub struct Order {
     pub basis: Option<String>,
     /// An order with the key of an earlier one gets that one's result, and changes nothing.
     pub key: Option<String>,
-    /// For a plan: the jobs among the definitions that are deployed first. `None` if nothing is.
+    /// For a plan: the jobs among the definitions that are deployed first. It is empty if those
+    /// are only apps, and `None` if no definition comes first.
     #[serde(default)]
     pub earlier_jobs: Option<Vec<serde_json::Value>>,
 }

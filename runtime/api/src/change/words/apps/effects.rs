@@ -30,7 +30,7 @@ pub(super) fn say_effects(preview: &mut Preview, change: &Change, part: &Part, i
                 surplus,
                 format!("Replaces the old instances of {app} when you resume it."),
             ),
-            // No instance runs before the change, and none after it.
+            // No instance is replaced or stopped, and none is wanted afterwards.
             Effect::Replace {
                 outdated: 0,
                 surplus: 0,

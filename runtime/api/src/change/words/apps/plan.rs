@@ -185,7 +185,7 @@ pub struct LeftData {
     pub owner: PathId,
     pub paths: Vec<String>,
     pub hosts: Vec<String>,
-    /// How many instances have their own copy. It is 1 for a named volume.
+    /// The number of volumes, such as one for each instance of an app.
     pub copies: usize,
     pub fate: DataFate,
 }

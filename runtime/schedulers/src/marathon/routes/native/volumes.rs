@@ -123,7 +123,8 @@ pub async fn apply(call: &Call, order: Order) -> Result<Outcome, Error> {
     }
 }
 
-/// The order's change. An operation without an id gets one, which its caller's repetition shares.
+/// The order's change. An operation without an id gets one. If the same caller repeats the order
+/// with the same key, the id is the same.
 fn only_change(call: &Call, order: &Order) -> Result<Change, Error> {
     let [change] = &order.changes[..] else {
         let text = "A change of volumes cannot be combined with others. Send it separately.";
