@@ -279,6 +279,41 @@ fn a_volume_whose_host_returns_under_a_new_id_is_not_copied_twice_at_once() {
 }
 
 #[test]
+fn a_backup_that_was_sent_to_the_old_id_of_a_host_is_found_at_once() {
+    let mut site = Site::with(&["b"]);
+    site.files.clear();
+    site.ask(BackupRequest::Make(path("/db")));
+    let Some(BackupJob::Copy(copy)) =
+        (site.poll().into_iter()).find(|job| matches!(job, BackupJob::Copy(_)))
+    else {
+        panic!("the backup starts");
+    };
+    site.host.lose(1, TaskState::GoneByOperator);
+    site.host.rejoin(1);
+    // The new agent is listed while it is still empty.
+    for _ in 0..8 {
+        site.host.run(1);
+        for job in site.poll() {
+            if matches!(job, BackupJob::List { .. }) {
+                let result = site.carry_out(job);
+                site.ask(result);
+            }
+        }
+    }
+    let (label, bytes) = (copy.label.clone(), site.bytes);
+    let id = Arc::clone(&label.id);
+    let file = ("b".into(), StoredBackup { label, bytes });
+    site.files.insert(Arc::clone(&id), file);
+    site.ask(BackupRequest::Copied {
+        id: Arc::clone(&id),
+        result: Ok(bytes),
+    });
+    site.ask(BackupRequest::Wipe(Arc::clone(&id)));
+    site.run(15);
+    assert!(!site.files.contains_key(&id));
+}
+
+#[test]
 fn a_single_host_is_reported_until_another_joins() {
     let mut site = Site::with(&[]);
     site.run(10);

@@ -103,6 +103,24 @@ impl Stores {
         }
     }
 
+    /// Lists the other agents of a host. If the host has a new agent id, one of them has the
+    /// backups of `absent`, and would otherwise be asked only after [`IDLE_INTERVAL`].
+    fn list_successors(&mut self, absent: &Agent) {
+        for (agent_id, store) in &self.all {
+            if store.agent.hostname == absent.hostname
+                && *agent_id != absent.id
+                && matches!(store.state, StoreState::Listed { .. })
+                && !self.listing.contains_key(agent_id)
+                && self.listing.len() < LISTINGS_MAX
+            {
+                // Not through `due`, which forgets an agent that has left the pool.
+                self.due.cancel(agent_id);
+                self.serial += 1;
+                self.listing.insert(agent_id.clone(), self.serial);
+            }
+        }
+    }
+
     /// Gives an agent no further work until it has returned another listing.
     pub(super) fn on_failure(&mut self, agent_id: &AgentId, next: Time) {
         if let Some(store) = self.all.get_mut(agent_id) {
@@ -257,6 +275,8 @@ impl Volumes {
                 interval = IDLE_INTERVAL;
             }
             state = StoreState::Listed { ids, free_bytes };
+        } else if backups.by_agent.contains_key(agent_id) {
+            backups.stores.list_successors(&agent);
         }
         let has_files = matches!(&state, StoreState::Listed { ids, .. } if !ids.is_empty());
         if has_files || backups.by_agent.contains_key(agent_id) {
