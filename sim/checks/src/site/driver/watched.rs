@@ -59,6 +59,19 @@ pub(crate) struct Decision {
     pub preview: Option<Answer>,
     pub answer: Answer,
     pub after: SiteFile,
+    /// Whether its deployment has failed in the same step, so that `after` includes the rollback.
+    /// A step does that if it has already failed, or may have run before a rescue.
+    pub has_failed_at_once: bool,
+}
+
+fn has_failed_at_once(answer: &Answer, step: &Step<Output>) -> bool {
+    let Some(changed) = answer.as_ref().ok().and_then(Reply::changed) else {
+        return false;
+    };
+    step.outputs.iter().any(|output| {
+        matches!(output, Output::Event(_, tepui_apps::Event::DeploymentFailed(failed, _))
+            if failed.id == changed.deployment.id)
+    })
 }
 
 #[derive(Debug)]
@@ -249,6 +262,7 @@ impl Watched {
             preview,
             answer: answer.clone(),
             after: file_of(self.services()?),
+            has_failed_at_once: has_failed_at_once(&answer, step),
         };
         self.decisions.push(decision);
         Some(answer)

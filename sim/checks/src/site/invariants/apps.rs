@@ -318,7 +318,11 @@ impl Apps {
             let mut hosts = (view.tasks.values())
                 .filter(|task| task.reservation.is_some() && task.kill.is_none())
                 .map(|task| &task.agent.hostname);
-            let is_lost = |host: &&String| weather.hosts[*host].off_since.is_some_and(is_overdue);
+            // The host may have started since the last look.
+            let is_lost = |host: &&String| {
+                weather.hosts[*host].off_since.is_some_and(is_overdue)
+                    && cx.reserved_on(host).is_none()
+            };
             let Some(host) = hosts.find(is_lost) else {
                 continue;
             };

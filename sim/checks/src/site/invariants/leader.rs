@@ -41,12 +41,22 @@ fn lasting_effects(site: &Site, plan: &Plan) -> Vec<Effect> {
             _ => true,
         });
     }
+    // The deployment that the plan overrides goes on until then, and scales its apps.
+    let overrides =
+        (effects.iter()).any(|effect| matches!(effect, Effect::TakeOver(_) | Effect::RollBack(_)));
+    effects.retain(|effect| !overrides || !matches!(effect, Effect::Scale { .. }));
     for effect in &mut effects {
         match effect {
             Effect::Scale { running, .. } | Effect::Remove { running, .. } => *running = 0,
             Effect::Replace {
-                running, outdated, ..
+                from,
+                running,
+                outdated,
+                ..
             } => {
+                if overrides {
+                    *from = 0;
+                }
                 *running = 0;
                 *outdated = 0;
             }

@@ -176,7 +176,7 @@ impl Site {
             {
                 Err((PREVIEWS, format!("{data:?} has become {:?}", changed.data)))
             }
-            Ok(_) if decision.after != *file => {
+            Ok(_) if decision.after != *file && !decision.has_failed_at_once => {
                 Err((RULES, format!("{file:?} is stored as {:?}", decision.after)))
             }
             Ok(_) => Ok(()),
