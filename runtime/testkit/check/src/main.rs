@@ -60,10 +60,11 @@ fn test(request: &Request) -> Result<bool, String> {
     let debian = fs::read_to_string(workspace.root.join(".ci/packages")).unwrap_or_default();
     print!("{}", summary::details(&outcomes, &debian));
     println!(
-        "\n{}, {ignored} ignored. Built in {} s, tested in {} s.",
+        "\n{}, {ignored} ignored. Built in {} s, tested in {} s, with {} s of CPU time.",
         summary::counts(&outcomes),
         built.as_secs(),
-        (began.elapsed() - built).as_secs()
+        (began.elapsed() - built).as_secs(),
+        run::cpu_of_children().as_secs()
     );
     Ok(outcomes.iter().all(|outcome| outcome.failure.is_none()))
 }

@@ -46,6 +46,8 @@ impl Test {
 pub struct Outcome {
     pub name: String,
     pub time: Duration,
+    /// The CPU time of the test, and of the processes that it has waited for.
+    pub cpu: Duration,
     pub failure: Option<Failure>,
     /// The reasons that the test gave to `skip`.
     pub skips: Vec<String>,
@@ -80,6 +82,17 @@ pub fn command(niceness: u8, program: &Path) -> Command {
     }
     command.stdin(Stdio::null());
     command
+}
+
+/// The CPU time of all processes that this one has waited for, and of those that they have waited
+/// for. Zero on a host without `/proc`.
+pub fn cpu_of_children() -> Duration {
+    let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
+    let after_name = stat.rsplit(')').next().unwrap_or_default();
+    // These are `cutime` and `cstime` of proc_pid_stat(5), in hundredths of a second.
+    let fields = after_name.split_whitespace().skip(13).take(2);
+    let ticks: u64 = fields.filter_map(|field| field.parse::<u64>().ok()).sum();
+    Duration::from_millis(10 * ticks)
 }
 
 struct Started {
@@ -117,7 +130,7 @@ impl Started {
         self.child.try_wait()
     }
 
-    fn outcome(self, status: ExitStatus) -> io::Result<Outcome> {
+    fn outcome(self, status: ExitStatus, cpu: Duration) -> io::Result<Outcome> {
         let time = self.began.elapsed();
         let is_late = Instant::now() > self.deadline;
         let output = String::from_utf8_lossy(&fs::read(&self.log)?).into_owned();
@@ -141,6 +154,7 @@ impl Started {
         Ok(Outcome {
             name: self.test.name,
             time,
+            cpu,
             failure: cause.map(|cause| Failure { cause, output, log }),
             skips,
         })
@@ -171,18 +185,21 @@ impl Lane {
         may.then(|| self.waiting.pop_front())?
     }
 
-    fn collect(&mut self, outcomes: &mut Vec<Outcome>) -> io::Result<()> {
+    /// `counted` is the CPU time of all children that have ended so far.
+    fn collect(&mut self, outcomes: &mut Vec<Outcome>, counted: &mut Duration) -> io::Result<()> {
         for index in (0..self.started.len()).rev() {
             if let Some(status) = self.started[index].status()? {
-                outcomes.push(self.started.remove(index).outcome(status)?);
+                let before = std::mem::replace(counted, cpu_of_children());
+                let ended = self.started.remove(index);
+                outcomes.push(ended.outcome(status, *counted - before)?);
             }
         }
         Ok(())
     }
 }
 
-/// Runs all tests. `directory` stores the output of failed tests, and each test's duration for
-/// ordering the next run.
+/// Runs all tests. `directory` stores the output of failed tests, each test's duration for ordering
+/// the next run, and each test's CPU time in this run.
 pub fn all(
     mut tests: Vec<Test>,
     jobs: Option<NonZero<usize>>,
@@ -221,6 +238,9 @@ pub fn all(
     let slow = times.iter().filter(|(_, seconds)| **seconds > 0);
     let lines = slow.map(|(name, seconds)| format!("{seconds} {name}\n"));
     fs::write(directory.join("times"), lines.collect::<String>()).map_err(failed)?;
+    let line = |one: &Outcome| format!("{:.2} {}\n", one.cpu.as_secs_f64(), one.name);
+    let lines = outcomes.iter().map(line);
+    fs::write(directory.join("cpu"), lines.collect::<String>()).map_err(failed)?;
     Ok(outcomes)
 }
 
@@ -236,11 +256,12 @@ fn drive(mut lanes: [Lane; 2], directory: &Path) -> io::Result<Vec<Outcome>> {
     let began = Instant::now();
     let mut shown = Instant::now();
     let mut outcomes = Vec::new();
+    let mut counted = cpu_of_children();
     let mut number = 0;
     while outcomes.len() < total {
         let known = outcomes.len();
         for lane in &mut lanes {
-            lane.collect(&mut outcomes)?;
+            lane.collect(&mut outcomes, &mut counted)?;
             while let Some(test) = lane.next() {
                 // The log's name includes the process id, so that concurrent test runs in the same
                 // checkout do not overwrite each other's logs.

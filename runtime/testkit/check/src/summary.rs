@@ -4,7 +4,7 @@ use crate::run::{Failure, Outcome};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-const SLOWEST: usize = 10;
+const COSTLIEST: usize = 10;
 
 /// The maximum number of output lines shown per failed test, and of failed tests whose output is
 /// shown. The full output is in files.
@@ -12,7 +12,7 @@ const OUTPUT_LINES_MAX: usize = 30;
 const LINE_CHARS_MAX: usize = 400;
 const OUTPUTS_MAX: usize = 20;
 
-/// The slowest tests, the failures and the skips. `debian` is the text of `.ci/packages`.
+/// The costliest tests, the failures and the skips. `debian` is the text of `.ci/packages`.
 pub fn details(outcomes: &[Outcome], debian: &str) -> String {
     let mut text = String::new();
     let mut section = |title: &str, lines: Vec<String>| {
@@ -20,7 +20,7 @@ pub fn details(outcomes: &[Outcome], debian: &str) -> String {
             text += &format!("\n{title}\n  {}\n", lines.join("\n  "));
         }
     };
-    section("The slowest tests:", slowest(outcomes));
+    section("The tests with the most CPU time:", costliest(outcomes));
     let failed = outcomes
         .iter()
         .filter_map(|outcome| Some((&outcome.name, outcome.failure.as_ref()?)));
@@ -54,12 +54,13 @@ pub fn counts(outcomes: &[Outcome]) -> String {
     )
 }
 
-fn slowest(outcomes: &[Outcome]) -> Vec<String> {
-    let mut slow: Vec<&Outcome> = outcomes.iter().collect();
-    slow.retain(|outcome| outcome.time.as_secs() > 0);
-    slow.sort_by_key(|outcome| Reverse(outcome.time));
-    let line = |outcome: &&Outcome| format!("{:>4} s  {}", outcome.time.as_secs(), outcome.name);
-    slow.iter().take(SLOWEST).map(line).collect()
+/// A duration would say less: that of a pure test mostly shows its low priority.
+fn costliest(outcomes: &[Outcome]) -> Vec<String> {
+    let mut costly: Vec<&Outcome> = outcomes.iter().collect();
+    costly.retain(|outcome| outcome.cpu.as_secs() > 0);
+    costly.sort_by_key(|outcome| Reverse(outcome.cpu));
+    let line = |outcome: &&Outcome| format!("{:>4} s  {}", outcome.cpu.as_secs(), outcome.name);
+    costly.iter().take(COSTLIEST).map(line).collect()
 }
 
 /// The output from the first panic on, or its end if there was no panic.
