@@ -154,6 +154,14 @@ impl Site {
                 return Some(self.deploy_good_build(row.workload));
             }
         }
+        // Without a rollback, the good build stays unapproved, and a broken one may start instead.
+        let trouble = self.generator.ending.trouble.as_ref()?;
+        for row in &seen.apps {
+            let advice = format!("Deploy it with tepui restart {},", path(row.workload));
+            if trouble.contains(&advice) {
+                return Some(Order::Restart(row.workload));
+            }
+        }
         let promotions = &mut self.generator.ending.promotions;
         *promotions += 1;
         let deployment = (seen.deployments).get(*promotions % seen.deployments.len().max(1))?;
