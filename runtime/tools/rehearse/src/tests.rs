@@ -290,6 +290,15 @@ fn a_job_must_find_room_for_one_run() {
 }
 
 #[test]
+fn a_parent_may_follow_its_child() {
+    let directory = Directory::with(|_| {});
+    let parent = json!({ "name": "first", "command": "x", "cpus": 0.1, "manual": true });
+    let child = json!({ "name": "report", "command": "x", "cpus": 0.1, "parents": ["first"] });
+    directory.write("job.json", &json!([child, parent]));
+    directory.expect("@job.json --within 5min", 0, &["Fits."]);
+}
+
+#[test]
 fn a_group_replaces_its_apps_in_all_forms_of_definitions() {
     let directory = Directory::with(|_| {});
     let docker =

@@ -78,6 +78,23 @@ fn changes_ask_for_the_right_to_each_thing() {
 }
 
 #[test]
+fn only_the_scheduler_decides_who_may_steer_a_deployment() {
+    let cluster = sample::cluster(Size::Well);
+    for change in ["pause", "resume", "promote"] {
+        let body = format!(r#"{{"do":"{change}","app":"/shop/web"}}"#);
+        let asked = TestRequest {
+            policy: &LookOnly::default(),
+            ..TestRequest::post("/tepui/v1/change", &body)
+        };
+        let answer = asked.send(&cluster, None);
+        assert!(
+            matches!(answer, Answer::Needs(Need::Calls(_))),
+            "{answer:?}"
+        );
+    }
+}
+
+#[test]
 fn buttons_that_would_be_refused_are_hidden() {
     let cluster = sample::cluster(Size::Small);
     let has_button = |address, policy| {

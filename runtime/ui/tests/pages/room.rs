@@ -143,6 +143,21 @@ fn each_change_of_a_list_has_its_own_verdict() {
 }
 
 #[test]
+fn a_rollback_needs_room_for_the_previous_version() {
+    let mut cluster = Site::new(&[2, 2]);
+    cluster.start_on(&site::app("/web", 2, 2.0), &[0, 1]);
+    let too_large = site::put(&[site::app("/web", 1, 9.0)]);
+    assert_eq!(cluster.carry_out(&too_large), Some(false));
+    let question = RoomQuestion::Rollback {
+        framework_id: site::framework_id().to_string(),
+        deployment: cluster.services.deployments()[0].deployment.id.to_string(),
+    };
+    assert_eq!(question.answer(&cluster.export()).fits, Some(true));
+    cluster.lose(1);
+    assert_eq!(question.answer(&cluster.export()).fits, Some(false));
+}
+
+#[test]
 fn a_dry_run_fails_if_no_agent_can_be_reactivated() {
     let body = json!({ "do": "reactivate", "agents": ["d3f1-S1"], "dry_run": true }).to_string();
     let response = TestRequest::post("/tepui/v1/act", &body).answer(&sample::cluster(Size::Small));

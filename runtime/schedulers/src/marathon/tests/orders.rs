@@ -344,6 +344,22 @@ async fn a_preview_hides_the_logins_of_urls() {
 }
 
 #[tokio::test]
+async fn a_preview_hides_sealed_values() {
+    let api = Api::start();
+    let sealing = |data: &str| {
+        let sealed = json!({ "app": "/web", "variables": ["KEY"], "data": data });
+        let definition = json!({ "id": "/web", "image": "web", "sealed": sealed });
+        json!({ "do": "put-app", "definition": definition })
+    };
+    api.settle(sealing("c2VhbGVk")).await;
+    let effects = api.effects_of(sealing("c2VhbGVl")).await;
+    assert!(
+        effects.contains("sealed") && !effects.contains("c2Vh"),
+        "{effects}"
+    );
+}
+
+#[tokio::test]
 async fn a_suspended_app_has_no_instances_to_replace() {
     let api = Api::start();
     api.settle(put("/web", &json!({ "instances": 0 }))).await;
