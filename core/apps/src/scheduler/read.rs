@@ -238,8 +238,7 @@ impl Services {
             .or_else(|| service.why_on_hold(now))
             .or_else(|| self.why_pending(now, id))
             .or_else(|| self.volumes.why_data_conflict(id, apps))
-            .or_else(|| self.why_deployment_failed(id))
-            .or_else(|| service.why_step_failed())
+            .or_else(|| self.why_failed(id, service))
             .or_else(|| service.why_scaled(now))
             .or_else(|| self.volumes.why_no_backup(id, apps));
         let latest = self.catalog.app(id);
@@ -252,6 +251,18 @@ impl Services {
             None
         } else {
             Some(parts.join(" "))
+        }
+    }
+
+    /// Explains a failed run of a step, a failed deployment, or both if that has failed in another
+    /// app: its message then says nothing about what the step needs.
+    fn why_failed(&self, id: &PathId, service: &Service) -> Option<String> {
+        let failed_in = service.failed_deployment().and_then(|one| one.failed_in());
+        match (service.why_step_failed(), self.why_deployment_failed(id)) {
+            (Some(step), Some(deployment)) if failed_in != Some(id.as_str()) => {
+                Some(format!("{step} {deployment}"))
+            }
+            (step, deployment) => deployment.or(step),
         }
     }
 

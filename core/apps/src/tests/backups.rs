@@ -280,16 +280,17 @@ fn a_volume_whose_host_returns_under_a_new_id_is_not_copied_twice_at_once() {
 
 #[test]
 fn a_backup_that_was_sent_to_the_old_id_of_a_host_is_found_at_once() {
-    let mut site = Site::with(&["b"]);
-    site.files.clear();
+    let mut site = Site::with(&["b", "c"]);
     site.ask(BackupRequest::Make(path("/db")));
     let Some(BackupJob::Copy(copy)) =
         (site.poll().into_iter()).find(|job| matches!(job, BackupJob::Copy(_)))
     else {
         panic!("the backup starts");
     };
-    site.host.lose(1, TaskState::GoneByOperator);
-    site.host.rejoin(1);
+    let host = copy.target.hostname.clone();
+    let index = if host == "b" { 1 } else { 2 };
+    site.host.lose(index, TaskState::GoneByOperator);
+    site.host.rejoin(index);
     // The new agent is listed while it is still empty.
     for _ in 0..8 {
         site.host.run(1);
@@ -302,7 +303,7 @@ fn a_backup_that_was_sent_to_the_old_id_of_a_host_is_found_at_once() {
     }
     let (label, bytes) = (copy.label.clone(), site.bytes);
     let id = Arc::clone(&label.id);
-    let file = ("b".into(), StoredBackup { label, bytes });
+    let file = (host, StoredBackup { label, bytes });
     site.files.insert(Arc::clone(&id), file);
     site.ask(BackupRequest::Copied {
         id: Arc::clone(&id),

@@ -295,3 +295,30 @@ fn a_failed_deployment_names_the_last_failure_and_no_delay() {
         "{why}"
     );
 }
+
+#[test]
+fn the_failure_of_another_app_does_not_hide_that_a_step_was_lost() {
+    let mut bench = Bench::new();
+    let mut step = app("/migrate", 1);
+    step.lifecycle.restart = Restart::Step;
+    step.unreachable = UnreachableStrategy::Disabled;
+    let first = bench.change(put(&step));
+    let running = bench.start();
+    let cancel = Request::command(Command::Cancel(first.id.clone()));
+    bench.request(cancel).unwrap();
+
+    let mut db = app("/db", 1);
+    db.rollout = guarded(0).rollout;
+    let mut next = with_cmd(&step, "two");
+    (next.lifecycle.depends_on).insert(db.id.clone(), Awaited::Started);
+    let apps = [db, next].map(|one| (one.id.clone(), AppChange::Replace(Arc::new(one))));
+    bench.change(Change::Apps {
+        apps: apps.into(),
+        mode: Mode::Put,
+    });
+    bench.wait(2 * MINUTE);
+    bench.report(&running[0], TaskState::GoneByOperator);
+    let why = bench.why("/migrate");
+    assert!(why.contains("failed in /db"), "{why}");
+    assert!(why.contains("`tepui restart /migrate`"), "{why}");
+}
