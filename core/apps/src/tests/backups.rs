@@ -98,6 +98,28 @@ impl Site {
         jobs
     }
 
+    /// Starts a backup of `/db`, which [`Self::run_without_copies`] leaves in progress.
+    fn start_copy(&mut self) -> Arc<BackupCopy> {
+        self.ask(BackupRequest::Make(path("/db")));
+        let copy = self.poll().into_iter().find_map(|job| match job {
+            BackupJob::Copy(copy) => Some(copy),
+            _ => None,
+        });
+        copy.expect("the backup starts")
+    }
+
+    fn run_without_copies(&mut self, seconds: usize) {
+        for _ in 0..seconds {
+            self.host.run(1);
+            for job in self.poll() {
+                if !matches!(job, BackupJob::Copy(_)) {
+                    let result = self.carry_out(job);
+                    self.ask(result);
+                }
+            }
+        }
+    }
+
     fn pass(&mut self, time: Duration) {
         self.host.bench.wait(time);
         self.run(8);
@@ -281,26 +303,13 @@ fn a_volume_whose_host_returns_under_a_new_id_is_not_copied_twice_at_once() {
 #[test]
 fn a_backup_that_was_sent_to_the_old_id_of_a_host_is_found_at_once() {
     let mut site = Site::with(&["b", "c"]);
-    site.ask(BackupRequest::Make(path("/db")));
-    let Some(BackupJob::Copy(copy)) =
-        (site.poll().into_iter()).find(|job| matches!(job, BackupJob::Copy(_)))
-    else {
-        panic!("the backup starts");
-    };
+    let copy = site.start_copy();
     let host = copy.target.hostname.clone();
     let index = if host == "b" { 1 } else { 2 };
     site.host.lose(index, TaskState::GoneByOperator);
     site.host.rejoin(index);
     // The new agent is listed while it is still empty.
-    for _ in 0..8 {
-        site.host.run(1);
-        for job in site.poll() {
-            if matches!(job, BackupJob::List { .. }) {
-                let result = site.carry_out(job);
-                site.ask(result);
-            }
-        }
-    }
+    site.run_without_copies(8);
     let (label, bytes) = (copy.label.clone(), site.bytes);
     let id = Arc::clone(&label.id);
     let file = (host, StoredBackup { label, bytes });
@@ -312,6 +321,24 @@ fn a_backup_that_was_sent_to_the_old_id_of_a_host_is_found_at_once() {
     site.ask(BackupRequest::Wipe(Arc::clone(&id)));
     site.run(15);
     assert!(!site.files.contains_key(&id));
+}
+
+#[test]
+fn the_target_of_the_last_attempt_is_listed_although_all_backups_are_wiped() {
+    let mut site = Site::with(&["b"]);
+    let copy = site.start_copy();
+    site.host.change(Change::DeleteApp(path("/db")));
+    for backup in site.listed() {
+        site.ask(BackupRequest::Wipe(Arc::clone(&backup.label.id)));
+    }
+    site.run_without_copies(10);
+    site.ask(BackupRequest::Copied {
+        id: Arc::clone(&copy.label.id),
+        result: Err(CopyFailure::Source("no response".into())),
+    });
+    assert!(site.host.bench.services.has_backup_work());
+    site.run(1);
+    assert!(!site.host.bench.services.has_backup_work());
 }
 
 #[test]

@@ -89,9 +89,12 @@ impl Stores {
         all.filter(|agent| self.responds(&agent.id))
     }
 
-    /// Whether an agent has yet to answer. It may have a backup whose confirmation was lost.
+    /// Whether an agent has yet to answer, also after [`Self::relist`]. It may have a backup whose
+    /// confirmation was lost.
     pub(super) fn has_unlisted_agent(&self) -> bool {
-        self.all.keys().any(|agent_id| !self.responds(agent_id))
+        self.due.next() == Some(Time::ZERO)
+            || !self.listing.is_empty()
+            || self.all.keys().any(|agent_id| !self.responds(agent_id))
     }
 
     /// Lists an agent again at the next poll. A listing in progress is ignored, because it may be
