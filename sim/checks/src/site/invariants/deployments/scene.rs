@@ -238,9 +238,9 @@ impl Scene<'_> {
         }
         if self.is_held {
             // While the app waits for its deployment step, no task may be killed to be replaced.
-            // The scheduler may kill only the surplus tasks of a cancelled deployment, or a task
-            // that must move.
-            let is_replaced = task.kill == Some(KillCause::Replaced);
+            // The scheduler may kill only the surplus tasks of a cancelled deployment, a task that
+            // must move, or an abandoned one, which the approved version replaces.
+            let is_replaced = task.kill == Some(KillCause::Replaced) && !before.is_abandoned;
             return match is_replaced && !self.may_move(task) {
                 true => Err(("services.deployments-keep-their-order", task.id.to_string())),
                 false => Ok(()),
