@@ -8,6 +8,7 @@ use std::ops::Range;
 use std::time::Duration;
 use tepui_core::ids::{AgentId, MasterId};
 use tepui_core::model::{AgentMark, DrainState};
+use tepui_core_master::leading::{Leading, WaitReason};
 
 /// How long a part of the cluster must have worked before the checks rely on it.
 const SETTLES_IN: Duration = Duration::from_secs(3);
@@ -47,6 +48,8 @@ pub(crate) struct Weather {
     pub random_faults: u64,
     /// Since when the scheduler's leader has been subscribed continuously.
     pub informed_since: Duration,
+    /// The last time at which the masters waited for missing agents, because most were missing.
+    pub mass_failure_at: Duration,
     shaken_until: Duration,
     /// The last time at which the masters or the scheduler had no working leader.
     unled_at: Duration,
@@ -95,6 +98,10 @@ impl Weather {
         }
         if !cx.is_subscribed() {
             self.informed_since = now;
+        }
+        let wait = leading.and_then(Leading::agent_wait);
+        if wait.is_some_and(|wait| wait.reason == WaitReason::MassFailure) {
+            self.mass_failure_at = now;
         }
         let mut restarted = Vec::new();
         for (name, host) in &mut self.hosts {

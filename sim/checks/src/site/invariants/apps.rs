@@ -301,7 +301,9 @@ impl Apps {
     fn check_status(&self, site: &Site, cx: &mut Context<'_>, leader: &Services) -> Verdict {
         let now = cx.now();
         let weather = &site.hosts.weather;
-        let is_overdue = |since: Duration| since.max(weather.informed_since) + NOTICED_WITHIN < now;
+        // During a mass failure the masters report that, and tell the scheduler nothing.
+        let informed_since = weather.informed_since.max(weather.mass_failure_at);
+        let is_overdue = |since: Duration| since.max(informed_since) + NOTICED_WITHIN < now;
         let views = own_apps(leader);
         for task in views.iter().flat_map(|view| view.tasks.values()) {
             if task.is_ready()

@@ -113,8 +113,11 @@ impl Check for Leader {
         }
         for (key, receipt) in &watched.applied[self.read.1..] {
             self.read.1 += 1;
-            // A rescue may have brought the first attempt's version back without its key.
+            // A rescue may have brought the first attempt's version back without its key. And while
+            // the versions are ahead of the clock, a lost attempt has the version of the next.
+            let version_of = |one: &Receipt| one.deployment.as_ref().map(|(_, version)| *version);
             if let Some((_, first)) = self.applied.iter().find(|(own, _)| own == key)
+                && version_of(first) != version_of(receipt)
                 && let Some(leader) = watched.services().filter(|_| site.rescued_at.is_none())
                 && has_version_of(leader, first)
             {
