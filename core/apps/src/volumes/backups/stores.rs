@@ -89,8 +89,8 @@ impl Stores {
         all.filter(|agent| self.responds(&agent.id))
     }
 
-    /// Whether an agent has yet to answer, also after [`Self::relist`]. It may have a backup whose
-    /// confirmation was lost.
+    /// Whether an agent has yet to answer, or to answer again after [`Self::relist`]. It may have a
+    /// backup whose confirmation was lost.
     pub(super) fn has_unlisted_agent(&self) -> bool {
         self.due.next() == Some(Time::ZERO)
             || !self.listing.is_empty()
