@@ -254,8 +254,8 @@ impl Services {
         }
     }
 
-    /// Explains a failed run of a step, a failed deployment, or both if that has failed in another
-    /// app: its message then says nothing about what the step needs.
+    /// Explains a failed deployment, or else a failed run of a step. If the deployment has failed
+    /// in another app, its message does not mention the step's run, so this explains both.
     fn why_failed(&self, id: &PathId, service: &Service) -> Option<String> {
         let failed_in = service.failed_deployment().and_then(|one| one.failed_in());
         match (service.why_step_failed(), self.why_deployment_failed(id)) {

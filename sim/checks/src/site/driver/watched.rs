@@ -59,8 +59,8 @@ pub(crate) struct Decision {
     pub preview: Option<Answer>,
     pub answer: Answer,
     pub after: SiteFile,
-    /// Whether its deployment has failed in the same step, so that `after` includes the rollback.
-    /// A step does that if it has already failed, or may have run before a rescue.
+    /// Whether its deployment has failed while the order was handled, so that `after` includes the
+    /// rollback. One cause is a migration step that may have run before a rescue.
     pub has_failed_at_once: bool,
 }
 

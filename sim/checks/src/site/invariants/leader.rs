@@ -41,7 +41,7 @@ fn lasting_effects(site: &Site, plan: &Plan) -> Vec<Effect> {
             _ => true,
         });
     }
-    // The deployment that the plan overrides goes on until then, and scales its apps.
+    // An overridden deployment keeps scaling its apps between the plan and its application.
     let overrides =
         (effects.iter()).any(|effect| matches!(effect, Effect::TakeOver(_) | Effect::RollBack(_)));
     effects.retain(|effect| !overrides || !matches!(effect, Effect::Scale { .. }));
