@@ -256,6 +256,12 @@ impl Proposal {
         let mut definitions = apps.flat_map(|app| app.before.iter().chain(&app.after));
         !self.volumes.is_empty() || definitions.any(|one| one.app.has_mounts())
     }
+
+    /// The names of the volumes that the changed apps mount afterwards.
+    pub fn mounted_names(&self) -> BTreeSet<&str> {
+        let afters = self.apps.iter().filter_map(|app| app.after.as_ref());
+        afters.flat_map(|one| one.app.mounted_names()).collect()
+    }
 }
 
 fn refuse(message: String) -> Result<(), Error> {
@@ -278,28 +284,17 @@ pub(super) fn check_mounts(catalog: &Catalog, proposal: &Proposal) -> Result<(),
             ));
         }
     }
-    let mut names = BTreeSet::new();
-    for after in proposal.apps.iter().filter_map(|app| app.after.as_ref()) {
-        names.extend(after.app.mounted_names());
-    }
-    for name in names {
+    for name in proposal.mounted_names() {
         check_writers(name, &layout, proposal)?;
-        check_handover(name, proposal)?;
     }
     Ok(())
-}
-
-/// The access of an app that is not suspended.
-fn access_in(definition: Option<&Arc<Definition>>, name: &str) -> Option<Access> {
-    let app = &definition?.app;
-    app.access_to(name).filter(|_| app.instances > 0)
 }
 
 fn check_writers(name: &str, layout: &Layout<'_>, proposal: &Proposal) -> Result<(), Error> {
     let mut writers = Vec::new();
     let mut has_exclusive = false;
     for definition in layout.apps_of(name) {
-        let access = access_in(Some(definition), name);
+        let access = definition.app.running_access_to(name);
         has_exclusive |= access == Some(Access::Exclusive);
         if access > Some(Access::Read) {
             writers.push(definition);
@@ -323,34 +318,4 @@ fn check_writers(name: &str, layout: &Layout<'_>, proposal: &Proposal) -> Result
         describe(writers[0]),
         describe(writers[1])
     ))
-}
-
-/// Refuses a deployment in which a new writer would wait forever, because the previous writer is
-/// only replaced in a later step.
-fn check_handover(name: &str, proposal: &Proposal) -> Result<(), Error> {
-    let order = || proposal.stages.iter().zip(&proposal.ranks);
-    let ranked = || proposal.apps.iter().zip(order());
-    let mut previous = Vec::new();
-    // The run of a step ends by itself.
-    let is_service = |definition: &Arc<Definition>| !definition.app.is_step();
-    let stays = ranked().filter(|(app, _)| app.after.is_some());
-    for (app, rank) in stays.filter(|(app, _)| app.before.as_ref().is_some_and(is_service)) {
-        previous.extend(access_in(app.before.as_ref(), name).map(|access| (app, rank, access)));
-    }
-    for (next, next_rank) in ranked() {
-        let Some(wanted) = access_in(next.after.as_ref(), name) else {
-            continue;
-        };
-        for (app, rank, access) in &previous {
-            if *rank > next_rank && access.conflicts_with(wanted) {
-                return refuse(format!(
-                    "{} cannot start until {} has stopped writing to the volume {name}, but the \
-                     order of the definitions or its dependencies deploy that app later. Change {} \
-                     first, or scale it to 0.",
-                    next.id, app.id, app.id
-                ));
-            }
-        }
-    }
-    Ok(())
 }

@@ -211,6 +211,11 @@ impl App {
         own.map(Access::of).max()
     }
 
+    /// Like [`Self::access_to`], but `None` if the app is suspended.
+    pub(crate) fn running_access_to(&self, name: &str) -> Option<Access> {
+        self.access_to(name).filter(|_| self.instances > 0)
+    }
+
     pub(crate) fn writes_named_volume(&self) -> bool {
         self.mounts().iter().any(|mount| !mount.read_only)
     }

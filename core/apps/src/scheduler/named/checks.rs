@@ -1,9 +1,9 @@
-//! The rules for changes that depend on where the named volumes are, and on their sizes.
+//! The rules for changes that depend on where the named volumes are, their sizes and their users.
 
 use super::Services;
-use crate::api::Error;
+use crate::api::{AppDifference, Error};
 use crate::catalog::{Connected, Layout, Proposal};
-use crate::definition::{Definition, PathId};
+use crate::definition::{Access, Definition, PathId};
 use crate::service::needs;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -61,6 +61,9 @@ impl Services {
                  Wipe some."
             ));
         }
+        for name in proposal.mounted_names() {
+            self.check_handover(name, proposal)?;
+        }
         self.check_limits(proposal)?;
         let layout = Layout::new(&self.catalog, &proposal.apps);
         self.check_fixed_ports(&layout, proposal)?;
@@ -81,6 +84,47 @@ impl Services {
                 let set = layout.set_of(&mount.volume);
                 self.check_one_host(&app.id, &set, proposal)?;
                 checked.extend(set.volumes);
+            }
+        }
+        Ok(())
+    }
+
+    /// The strongest access to the volume `name` that an app keeps until a deployment reaches it.
+    /// An unfinished deployment may have left it with versions from before its stored one.
+    fn access_until_reached(&self, app: &AppDifference, name: &str) -> Option<Access> {
+        let service = self.services.get(&app.id)?;
+        // The run of a step ends by itself.
+        let is_service = |definition: &&Arc<Definition>| !definition.app.is_step();
+        let launched = app.before.iter().chain(service.active()).filter(is_service);
+        let tasks = service.tasks().all().values();
+        let running = tasks.filter(|task| task.kill.is_none());
+        let running = running.map(|task| &task.definition).filter(is_service);
+        (launched.filter_map(|one| one.app.running_access_to(name)))
+            .chain(running.filter_map(|one| one.app.access_to(name)))
+            .max()
+    }
+
+    /// Refuses a deployment in which a new writer would wait forever, because the previous writer
+    /// is only replaced in a later step.
+    fn check_handover(&self, name: &str, proposal: &Proposal) -> Result<(), Error> {
+        let order = proposal.stages.iter().zip(&proposal.ranks);
+        let mut previous = Vec::new();
+        let mut following = Vec::new();
+        for (app, rank) in proposal.apps.iter().zip(order) {
+            let Some(after) = &app.after else { continue };
+            let entry = |access| (&app.id, rank, access);
+            previous.extend(self.access_until_reached(app, name).map(entry));
+            following.extend(after.app.running_access_to(name).map(entry));
+        }
+        for (next, next_rank, wanted) in &following {
+            for (app, rank, access) in &previous {
+                if rank > next_rank && access.conflicts_with(*wanted) {
+                    return refuse(format!(
+                        "{next} cannot start until {app} has stopped writing to the volume {name}, \
+                         but the order of the definitions or its dependencies deploy that app \
+                         later. Change {app} first, or scale it to 0."
+                    ));
+                }
             }
         }
         Ok(())

@@ -193,6 +193,23 @@ fn a_handover_against_the_order_of_deployment_is_refused() {
 }
 
 #[test]
+fn a_handover_from_a_writer_whose_change_still_waits_is_refused() {
+    let mut cluster = Cluster::with_db();
+    let mut db = mounting("/shop/db", 1, &[("data", Access::Read)]);
+    let mut next = app("/shop/next", 1);
+    next.mem = Scalar::from_units(1_000_000);
+    db.lifecycle.depends_on = [(next.id.clone(), Awaited::Healthy)].into();
+    let writing = cluster.task("/shop/db");
+    cluster.submit(shop(&["data"], &[db.clone(), next]));
+    cluster.run(8);
+    assert_eq!(cluster.task("/shop/db"), writing);
+    cluster.refuses(
+        shop(&["data"], &[db, writer("/shop/next", "data")]),
+        "Change /shop/db first",
+    );
+}
+
+#[test]
 fn an_unapproved_version_keeps_the_data_that_it_has_written() {
     for (has_canary_run, expected) in [(true, "two"), (false, "one")] {
         let mut cluster = Cluster::with_db();
