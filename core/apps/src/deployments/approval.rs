@@ -44,6 +44,26 @@ impl Deployments {
         }
     }
 
+    /// Extends the pause of the deployment `id` to the rolling updates that it has taken over, and
+    /// continues only after other apps. These have no rollout plan meanwhile, so they would replace
+    /// lost tasks with the paused version.
+    pub(super) fn record_paused_waits(&self, id: &DeploymentId, turn: &mut Turn<'_>) {
+        let Some(running) = self.get(id) else {
+            return;
+        };
+        for app in &running.plan.apps {
+            let apps = turn.apps();
+            if self.is_upgrade_pending(&app.id, apps)
+                && let service = &apps.services[&app.id]
+                && service.action().is_none()
+                && let Some(unapproved) = apps.unapproved(app, &running.rollout_state, turn.now)
+                && service.config() == Some(unapproved.config)
+            {
+                turn.order(&app.id, Order::SetUnapproved(Some(unapproved)));
+            }
+        }
+    }
+
     /// Marks an app's rolling update as unapproved if the deployment `id`, which has just started,
     /// takes that update over without changing the tasks' configuration, and now requires an
     /// approval. This happens if a user adds canaries to a rolling update in progress.

@@ -128,6 +128,9 @@ impl Deployments {
             for app in &apps {
                 turn.order(app, Order::ResetRolloutPlan);
             }
+            if control == Control::Pause {
+                self.record_paused_waits(id, turn);
+            }
         }
         Ok(())
     }

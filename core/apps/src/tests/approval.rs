@@ -1,6 +1,7 @@
 //! Tests that a forced change does not roll out a version that was never approved.
 
 use super::*;
+use tepui_core::resources::Scalar;
 
 fn web(canaries: u32, cmd: &str) -> App {
     let mut web = with_cmd(&app("/shop/web", 3), cmd);
@@ -37,9 +38,13 @@ fn deployment(bench: &Bench) -> DeploymentId {
     bench.view("/shop/web").deployment.expect("it runs")
 }
 
-fn control(bench: &mut Bench, control: Control) {
+fn control_only(bench: &mut Bench, control: Control) {
     let request = Request::command(Command::Control(deployment(bench), control));
     bench.request(request).expect("accepted");
+}
+
+fn control(bench: &mut Bench, control: Control) {
+    control_only(bench, control);
     bench.settle();
 }
 
@@ -79,6 +84,28 @@ fn replaced_canaries_end_however_many_versions_follow() {
         force(&mut bench, rollback);
         assert_eq!(versions(&bench), "111");
     }
+}
+
+#[test]
+fn a_pause_holds_an_update_that_waits_for_another_app() {
+    let mut bench = held(true);
+    control_only(&mut bench, Control::Resume);
+    let mut gate = app("/shop/gate", 1);
+    gate.mem = Scalar::from_units(1_000_000);
+    let mut waiting = App::clone(&bench.view("/shop/web").definition.app);
+    waiting.lifecycle.depends_on = [(gate.id.clone(), Awaited::Healthy)].into();
+    let both = Intent {
+        changes: vec![put(&gate), put(&waiting)],
+        ..Intent::of(put(&gate), true)
+    };
+    bench.request(Request::apply(both)).expect("forced");
+    control(&mut bench, Control::Pause);
+    for task_id in bench.task_ids("/shop/web") {
+        bench.report(&task_id, TaskState::Killed);
+    }
+    bench.fail_over();
+    bench.settle();
+    assert_eq!(versions(&bench), "111");
 }
 
 #[test]
