@@ -104,13 +104,14 @@ impl Site {
                 false => Order::SetAside(volume.id.clone()),
             });
         }
-        // The operator gives up a volume only if `tepui why` advises that, and the volume is either
-        // detached or its data is really gone.
+        // The operator gives up a volume only if `tepui why` or a warning advises that, and the
+        // volume is either detached or its data is really gone.
         let now = cx.leader_now()?;
+        let trouble = self.generator.ending.trouble.clone()?;
         for volume in &seen.volumes {
             let advice = format!("tepui volumes set-aside {}", volume.id);
             let why = leader.why(now, &path(volume.workload));
-            let is_named = why.is_some_and(|why| why.contains(&advice));
+            let is_named = (why.iter().chain([&trouble])).any(|text| text.contains(&advice));
             if is_named && (!volume.is_attached || is_missing(volume)) {
                 return Some(Order::SetAside(volume.id.clone()));
             }
@@ -155,7 +156,6 @@ impl Site {
             }
         }
         // Without a rollback, the good build stays unapproved, and a broken one may start instead.
-        let trouble = self.generator.ending.trouble.as_ref()?;
         for row in &seen.apps {
             let advice = format!("Deploy it with tepui restart {},", path(row.workload));
             if trouble.contains(&advice) {
