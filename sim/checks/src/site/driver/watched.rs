@@ -5,7 +5,7 @@
 //! the next leader starts from them. That is the only effect of a rescue that the scheduler can
 //! observe. The masters' own records are not rolled back.
 
-use super::view::{file_of, operations_of, site_view};
+use super::view::{file_of, operations_of, short_name, site_view};
 use crate::operator::model::{Order, SiteFile, SiteView, Verdict};
 use crate::plans::{self, Stored};
 use crate::site::invariants::backup_rules::{BackupRules, Lists};
@@ -59,19 +59,21 @@ pub(crate) struct Decision {
     pub preview: Option<Answer>,
     pub answer: Answer,
     pub after: SiteFile,
-    /// Whether its deployment has failed while the order was handled, so that `after` includes the
-    /// rollback. One cause is a migration step that may have run before a rescue.
-    pub has_failed_at_once: bool,
+    /// The apps of its deployment, if that has failed while the order was handled, so that `after`
+    /// includes the rollback. One cause is a migration step that may have run before a rescue.
+    pub failed_apps: BTreeSet<String>,
 }
 
-fn has_failed_at_once(answer: &Answer, step: &Step<Output>) -> bool {
+fn failed_apps(answer: &Answer, step: &Step<Output>) -> BTreeSet<String> {
     let Some(changed) = answer.as_ref().ok().and_then(Reply::changed) else {
-        return false;
+        return BTreeSet::new();
     };
-    step.outputs.iter().any(|output| {
+    let has_failed = step.outputs.iter().any(|output| {
         matches!(output, Output::Event(_, tepui_apps::Event::DeploymentFailed(failed, _))
             if failed.id == changed.deployment.id)
-    })
+    });
+    let apps = changed.deployment.apps.iter().filter(|_| has_failed);
+    apps.map(|app| short_name(app.id.as_str())).collect()
 }
 
 #[derive(Debug)]
@@ -262,7 +264,7 @@ impl Watched {
             preview,
             answer: answer.clone(),
             after: file_of(self.services()?),
-            has_failed_at_once: has_failed_at_once(&answer, step),
+            failed_apps: failed_apps(&answer, step),
         };
         self.decisions.push(decision);
         Some(answer)

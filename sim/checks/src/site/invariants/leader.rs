@@ -8,7 +8,7 @@ use crate::site::driver::watched::Watched;
 use crate::site::generator::deployers::adaptive::AUTOSCALED;
 use crate::site::hosts::volume_id;
 use crate::site::{Context, LOOK_EVERY, Site, Stage, services};
-use tepui_apps::{Answer, Effect, Error, Plan, Receipt, Reply, Services, Task};
+use tepui_apps::{Answer, Effect, Error, PathId, Plan, Receipt, Reply, Services, Task};
 use tepui_core::message::scheduler::Call;
 use tepui_core::model::OfferOperation;
 use tepui_workload::RequestKey;
@@ -29,8 +29,13 @@ pub(super) struct Leader {
     compared: (Option<u64>, u64),
 }
 
-/// The effects of a plan without the numbers of tasks, which change without a user.
-fn lasting_effects(site: &Site, plan: &Plan) -> Vec<Effect> {
+fn scales(plan: &Plan, id: &PathId) -> bool {
+    (plan.effects.iter()).any(|effect| matches!(effect, Effect::Scale { app, .. } if app == id))
+}
+
+/// The effects of `plan` that must also be in `other`. The numbers of tasks are left out, because
+/// they change without a user.
+fn lasting_effects(site: &Site, plan: &Plan, other: &Plan) -> Vec<Effect> {
     let mut effects = plan.effects.clone();
     if site.features.deployers.is_some_and(|own| own.is_adaptive) {
         // Autoscaling also changes the numbers of instances, and makes no plan stale.
@@ -41,26 +46,27 @@ fn lasting_effects(site: &Site, plan: &Plan) -> Vec<Effect> {
             _ => true,
         });
     }
-    // An overridden deployment keeps scaling its apps between the plan and its application.
+    // An overridden deployment keeps scaling its apps between the plan and its application, so an
+    // app may be at its target in only one of them.
     let overrides =
         (effects.iter()).any(|effect| matches!(effect, Effect::TakeOver(_) | Effect::RollBack(_)));
-    effects.retain(|effect| !overrides || !matches!(effect, Effect::Scale { .. }));
+    if overrides {
+        effects
+            .retain(|effect| !matches!(effect, Effect::Scale { app, .. } if !scales(other, app)));
+    }
     for effect in &mut effects {
         match effect {
             Effect::Scale { running, .. } | Effect::Remove { running, .. } => *running = 0,
             Effect::Replace {
-                from,
-                running,
-                outdated,
-                ..
+                running, outdated, ..
             } => {
-                if overrides {
-                    *from = 0;
-                }
                 *running = 0;
                 *outdated = 0;
             }
             _ => {}
+        }
+        if overrides && let Effect::Scale { from, .. } | Effect::Replace { from, .. } = effect {
+            *from = 0;
         }
     }
     effects
@@ -74,7 +80,7 @@ fn check_confirmed(
 ) -> Verdict {
     match answer {
         Ok(Reply::Applied(plan))
-            if lasting_effects(site, plan) != lasting_effects(site, confirmed) =>
+            if lasting_effects(site, plan, confirmed) != lasting_effects(site, confirmed, plan) =>
         {
             let found = format!("{:?} is applied for {:?}", plan.effects, confirmed.effects);
             Err((CONFIRMS, found))

@@ -176,7 +176,7 @@ impl Site {
             {
                 Err((PREVIEWS, format!("{data:?} has become {:?}", changed.data)))
             }
-            Ok(_) if decision.after != *file && !decision.has_failed_at_once => {
+            Ok(_) if !is_stored(file, decision) => {
                 Err((RULES, format!("{file:?} is stored as {:?}", decision.after)))
             }
             Ok(_) => Ok(()),
@@ -460,4 +460,18 @@ fn is_refused_for_its_order(file: &SiteFile, error: &Error) -> bool {
     ];
     let message = format!("{error:?}");
     file.apps.contains_key(STEP) && reasons.iter().any(|reason| message.contains(reason))
+}
+
+/// Whether the site now has the definitions of `file`, except those that a rollback has restored.
+fn is_stored(file: &SiteFile, decision: &Decision) -> bool {
+    let (before, after) = (&decision.before.file, &decision.after);
+    if decision.failed_apps.is_empty() {
+        return after == file;
+    }
+    let mut apps = file.apps.keys().chain(after.apps.keys());
+    let mut volumes = file.volumes.keys().chain(after.volumes.keys());
+    apps.all(|id| decision.failed_apps.contains(id) || after.apps.get(id) == file.apps.get(id))
+        && volumes.all(|name| {
+            [file.volumes.get(name), before.volumes.get(name)].contains(&after.volumes.get(name))
+        })
 }
