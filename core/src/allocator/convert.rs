@@ -102,6 +102,10 @@ impl Agent {
                 return Err(ConversionError::Copies(text).into());
             }
         }
+        // On an agent that has shrunk, running tasks may already use the converted resources.
+        let owed = self.ledger.deficit.intersection(&free);
+        let free = free.checked_sub(&owed)?;
+        self.ledger.deficit = self.ledger.deficit.checked_sub(&owed)?;
         let shared = self.ledger.shared.clone();
         self.settle(total, free, shared);
         Ok(())

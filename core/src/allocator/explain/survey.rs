@@ -464,9 +464,11 @@ impl Allocator {
             let allowance = quota.allowance(&trial.free, bound, stage, &surplus, waived);
             if let Some(allowance) = allowance {
                 let fitting = self.fit(&terms, &allowance);
-                result = self.check_content(&terms, &fitting.resources, |_| true);
-                if result.is_ok() {
-                    break;
+                match self.check_content(&terms, &fitting.resources, |_| true) {
+                    Ok(()) => return Ok(()),
+                    // If one stage has enough, only the filter is in the way.
+                    Err(Failed::Filter) => result = Err(Failed::Filter),
+                    Err(_) => {}
                 }
             }
         }

@@ -1,7 +1,7 @@
 //! Verifies explanations. Without a remedy, the next cycle offers the framework nothing. After the
 //! remedies of the main causes are applied in turn, the framework receives an offer.
 
-use super::{Pair, action, role_at};
+use super::{Action, Pair, action, role_at};
 use crate::allocator::{
     Accepts, AgentIndex, Allocation, Allocator, Cause, Explanation, FrameworkIndex, Question,
     Remedy, Unanswered, Wanted,
@@ -286,6 +286,57 @@ fn wanted() -> impl Strategy<Value = Option<Wanted>> {
     .prop_map(|text| (!text.is_empty()).then(|| Wanted::exactly(&text.parse().unwrap())))
 }
 
+/// Runs `actions`, and then follows the remedies. `choice` selects among those of one cause.
+fn follow_remedies(
+    seed: u64,
+    actions: &[Action],
+    (framework, role, choice): (usize, usize, usize),
+    wanted: Option<Wanted>,
+) -> Result<(), TestCaseError> {
+    let mut pair = Pair::new(seed);
+    for action in actions {
+        let _ = pair.run(action);
+        pair.model.forget_left_roles();
+    }
+    let Some(framework) = pair.framework(framework) else {
+        return Ok(());
+    };
+    let mut case = Case {
+        pair,
+        framework,
+        role: role_at(role),
+        wanted,
+    };
+    let mut steps = vec![];
+    loop {
+        let explained = case.explain();
+        let main = explained.main();
+        for finding in &explained.findings {
+            assert!(!explained.sentence(finding, Wall(0)).is_empty());
+            assert!(!finding.remedies.is_empty(), "{finding:?}");
+        }
+        let ready = explained.agents_ready > 0;
+        let cycles = if ready { CYCLES_MAX } else { 1 };
+        let served = case.is_served(false, cycles);
+        prop_assert_eq!(served, ready, "{:#?} after {:#?}", explained, steps);
+        if ready {
+            let sure = explained
+                .findings
+                .iter()
+                .any(|found| found.cause == Cause::Nothing);
+            if sure && case.wanted.is_none() && case.is_order_fixed() {
+                prop_assert!(case.is_served(true, CYCLES_MAX), "{:#?}", explained);
+            }
+            break;
+        }
+        let remedy = main.remedies[choice % main.remedies.len()].clone();
+        case.apply(&remedy);
+        steps.push((main.cause.clone(), remedy));
+        prop_assert!(steps.len() < STEPS_MAX, "{:#?}", steps);
+    }
+    Ok(())
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
@@ -293,41 +344,64 @@ proptest! {
     fn without_a_remedy_nothing_is_offered_and_with_it_something_is(
         seed: u64,
         actions in prop::collection::vec(action(), 1..40),
-        (framework, role, choice) in any::<(usize, usize, usize)>(),
+        choices: (usize, usize, usize),
         wanted in wanted(),
     ) {
-        let mut pair = Pair::new(seed);
-        for action in &actions {
-            let _ = pair.run(action);
-            pair.model.forget_left_roles();
-        }
-        let Some(framework) = pair.framework(framework) else {
-            return Ok(());
-        };
-        let mut case = Case { pair, framework, role: role_at(role), wanted };
-        let mut steps = vec![];
-        loop {
-            let explained = case.explain();
-            let main = explained.main();
-            for finding in &explained.findings {
-                assert!(!explained.sentence(finding, Wall(0)).is_empty());
-                assert!(!finding.remedies.is_empty(), "{finding:?}");
-            }
-            let ready = explained.agents_ready > 0;
-            let cycles = if ready { CYCLES_MAX } else { 1 };
-            let served = case.is_served(false, cycles);
-            prop_assert_eq!(served, ready, "{:#?} after {:#?}", explained, steps);
-            if ready {
-                let sure = explained.findings.iter().any(|found| found.cause == Cause::Nothing);
-                if sure && case.wanted.is_none() && case.is_order_fixed() {
-                    prop_assert!(case.is_served(true, CYCLES_MAX), "{:#?}", explained);
-                }
-                break;
-            }
-            let remedy = main.remedies[choice % main.remedies.len()].clone();
-            case.apply(&remedy);
-            steps.push((main.cause.clone(), remedy));
-            prop_assert!(steps.len() < STEPS_MAX, "{:#?}", steps);
-        }
+        follow_remedies(seed, &actions, choices, wanted)?;
     }
+}
+
+fn add_agent(total: usize) -> Action {
+    let claims = vec![];
+    Action::AddAgent { total, claims }
+}
+
+fn three_cpus() -> Option<Wanted> {
+    Some(Wanted::exactly(&"cpus:3".parse().unwrap()))
+}
+
+#[test]
+fn a_filter_on_the_guaranteed_offer_is_not_blamed_on_the_limit() {
+    let actions = [
+        Action::AddFramework {
+            roles: 16,
+            suppressed: 0,
+        },
+        Action::SetQuota {
+            role: 0,
+            guarantee: 2_000,
+            limit: Some(3_000),
+        },
+        add_agent(0),
+        Action::Allocate { after_ms: 0 },
+        Action::RecoverAll { refuse: 1 },
+    ];
+    follow_remedies(0, &actions, (0, 4, 0), three_cpus()).unwrap();
+}
+
+#[test]
+fn unreserved_resources_first_cover_what_a_shrunk_agent_lacks() {
+    let actions = [
+        add_agent(6),
+        add_agent(6),
+        Action::AddFramework {
+            roles: 2,
+            suppressed: 0,
+        },
+        Action::Allocate { after_ms: 0 },
+        Action::SetQuota {
+            role: 1,
+            guarantee: 3_000,
+            limit: None,
+        },
+        Action::UpdateTotal(0, 3),
+        Action::Recover {
+            held: 0,
+            part: false,
+            refuse: 0,
+        },
+        Action::Allocate { after_ms: 0 },
+        Action::Allocate { after_ms: 0 },
+    ];
+    follow_remedies(0, &actions, (0, 0, 0), three_cpus()).unwrap();
 }
