@@ -50,6 +50,8 @@ pub(crate) struct Weather {
     pub informed_since: Duration,
     /// The last time at which the masters waited for missing agents, because most were missing.
     pub mass_failure_at: Duration,
+    /// The last time at which any agent has started.
+    pub agent_started_at: Duration,
     shaken_until: Duration,
     /// The last time at which the masters or the scheduler had no working leader.
     unled_at: Duration,
@@ -114,6 +116,7 @@ impl Weather {
             if has_restarted {
                 host.starts = cx.starts_of(node);
                 restarted.push(name.clone());
+                self.agent_started_at = now;
             }
             // A host may have run briefly between two looks.
             if host.is_running || has_restarted {

@@ -25,6 +25,11 @@ use tepui_sim::replicated::Process;
 /// these scenarios take 9 s, or 15 s after an election.
 pub(super) const NOTICED_WITHIN: Duration = Duration::from_secs(25);
 
+/// A starting agent may ask a follower first. The leader cannot tell that from a stranded agent, so
+/// it marks no agent unreachable for this long after the start, and for `POSTPONED_MAX` in a row.
+const POSTPONED_BY: Duration = Duration::from_secs(12);
+const POSTPONED_MAX: Duration = Duration::from_secs(60);
+
 /// A spare that has received all its data.
 #[derive(Debug)]
 struct Filled {
@@ -303,7 +308,10 @@ impl Apps {
         let weather = &site.hosts.weather;
         // During a mass failure the masters report that, and tell the scheduler nothing.
         let informed_since = weather.informed_since.max(weather.mass_failure_at);
-        let is_overdue = |since: Duration| since.max(informed_since) + NOTICED_WITHIN < now;
+        let is_overdue = |since: Duration| {
+            let due = since.max(informed_since) + NOTICED_WITHIN;
+            (weather.agent_started_at + POSTPONED_BY).clamp(due, due + POSTPONED_MAX) < now
+        };
         let views = own_apps(leader);
         for task in views.iter().flat_map(|view| view.tasks.values()) {
             if task.is_ready()
