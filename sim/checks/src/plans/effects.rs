@@ -171,6 +171,8 @@ impl Outcome<'_> {
                 (Some(Command::Control(steered, _)), _) if *steered == id => continue,
                 (Some(_), _) => Effect::Cancel(id),
                 (None, [Change::Rollback(undone)]) if *undone == id => Effect::RollBack(id),
+                // Its step is given up when its volume is replaced, like any unreachable task.
+                (None, [Change::Attach { .. }]) if self.has_unreachable_step(ended) => continue,
                 (None, _) => Effect::TakeOver(id),
             });
         }
@@ -213,6 +215,12 @@ impl Outcome<'_> {
                     | Effect::Promote(_)
             )
         })
+    }
+
+    fn has_unreachable_step(&self, deployment: &Deployment) -> bool {
+        let views = (deployment.apps.iter()).filter_map(|app| self.before.app(&app.id));
+        let mut steps = views.filter(|view| view.definition.app.is_step());
+        steps.any(|step| (step.tasks.values()).any(|task| task.unreachable_since.is_some()))
     }
 
     /// Whether a deployment that the step has started replaces the app's tasks.
