@@ -44,9 +44,9 @@ impl Deployments {
         }
     }
 
-    /// Extends the pause of the deployment `id` to the rolling updates that it has taken over, and
-    /// continues only after other apps. These have no rollout plan meanwhile, so they would replace
-    /// lost tasks with the paused version.
+    /// Records the pause of the deployment `id` in each app whose half-finished rolling update
+    /// waits for another app. A waiting app has no rollout plan, so without this record it would
+    /// replace lost tasks with the paused version.
     pub(super) fn record_paused_waits(&self, id: &DeploymentId, turn: &mut Turn<'_>) {
         let Some(running) = self.get(id) else {
             return;

@@ -25,9 +25,10 @@ use tepui_sim::replicated::Process;
 /// these scenarios take 9 s, or 15 s after an election.
 pub(super) const NOTICED_WITHIN: Duration = Duration::from_secs(25);
 
-/// A starting agent may ask a follower first. The leader cannot tell that from a stranded agent, so
-/// it marks no agent unreachable for this long after the start, and for `POSTPONED_MAX` in a row.
+/// How long after any agent's start the leader may mark no agent unreachable. The agent may contact
+/// a follower first, which warns the leader about a second later. The leader then waits for 10 s.
 const POSTPONED_BY: Duration = Duration::from_secs(12);
+/// The longest delay that repeated starts can cause.
 const POSTPONED_MAX: Duration = Duration::from_secs(60);
 
 /// A spare that has received all its data.
