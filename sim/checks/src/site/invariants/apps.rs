@@ -278,7 +278,10 @@ impl Apps {
                 cx.probe("operator.volume-copied");
                 site.ledger.allow(&filled.swap, seen, cx.now());
                 site.ledger.write(&spare, &filled.host)?;
-                site.ledger.acknowledge(&filled.swap, seen);
+                // A removed app keeps its volume attached until the apps that need it have stopped.
+                if seen.app(row.workload).is_some() {
+                    site.ledger.acknowledge(&filled.swap, seen);
+                }
             }
         }
         Ok(())
