@@ -57,6 +57,8 @@ pub struct Counts {
     /// Only during a [`Hold`]: idle volumes that the new version has used. It may have changed
     /// their data, so they do not go back to the previous version.
     pub upgraded_volumes: usize,
+    /// Only during a [`Hold`]: how many of the ending tasks will leave such a volume.
+    pub ending_upgraded: usize,
 }
 
 /// What an app wants, and what it may do now.
@@ -339,7 +341,11 @@ fn launch_on_hold(counts: &Counts, limits: &Limits, hold: &Hold) -> Step {
     let target = hold.new_version_target(counts, limits.wanted);
     let missing_canaries = target.saturating_sub(counts.kept.instances());
     let slots = slots_on_hold(counts, limits.upgrade);
-    let canaries = missing_canaries.min(slots);
+    // The replacement of an ending canary waits for its volume. On another volume, it would take a
+    // second instance from the previous version.
+    let startable = missing_canaries.saturating_sub(counts.ending_upgraded);
+    let on_own_volumes = missing_canaries.min(counts.upgraded_volumes);
+    let canaries = startable.max(on_own_volumes).min(slots);
     let lost = lost_on_hold(counts, limits, hold);
     if lost == 0 || (hold.prefers_canaries && !hold.is_paused && canaries > 0) {
         return Step::Launch(canaries);

@@ -290,6 +290,7 @@ impl Service {
             counts.abandoned = tally(Group::Abandoned);
             counts.ending = self.tasks.count(|c| c.condition == Condition::Ending);
             counts.upgraded_volumes = self.upgraded_idle_count();
+            counts.ending_upgraded = self.upgraded_ending_count();
         } else {
             counts.ending = self.awaited_ends();
         }

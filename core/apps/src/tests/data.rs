@@ -106,6 +106,30 @@ fn the_volume_of_a_canary_does_not_return_to_the_old_version() {
 }
 
 #[test]
+fn a_stopping_canary_is_not_replaced_on_a_volume_of_the_old_version() {
+    let mut db = sized("/db", 100, 100);
+    db.instances = 2;
+    db.rollout.canaries = 1;
+    let mut host = Host::with(&db);
+    host.change(put(&with_cmd(&db, "two")));
+    let tasks = host.bench.view("/db").tasks;
+    let [old, canary] =
+        [true, false].map(|is_old| tasks.values().find(|t| t.is_outdated == is_old).unwrap());
+    let tasks = Selection::Tasks(vec![canary.id.clone()]);
+    let wipe = false;
+    host.bench.request(Request::Kill { tasks, wipe }).unwrap();
+    host.end_all_tasks();
+    // The old version waits after this failure, so canaries come first.
+    host.bench.report(&old.id, TaskState::Failed);
+    host.run(2);
+    host.bench.report(&canary.id, TaskState::Killed);
+    host.run(8);
+    let tasks = host.bench.view("/db").tasks;
+    let is_upgraded = |task: &Arc<Task>| task.reservation == canary.reservation;
+    assert!(tasks.len() == 2 && tasks.values().all(|t| t.is_outdated != is_upgraded(t)));
+}
+
+#[test]
 fn a_kept_volume_holds_only_disk_and_can_be_taken_back() {
     let mut host = Host::with(&sized("/db", 100, 100));
     let first = host.used();

@@ -24,6 +24,7 @@ fn counts(tasks: &str) -> Counts {
         abandoned: tally('a'),
         ending: count('x'),
         upgraded_volumes: count('v'),
+        ..Counts::default()
     }
 }
 

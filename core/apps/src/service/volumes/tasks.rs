@@ -69,6 +69,14 @@ impl Service {
             .count()
     }
 
+    /// The number of reservations on which the new version has run, and whose task is being killed.
+    pub(in crate::service) fn upgraded_ending_count(&self) -> usize {
+        let is_ending = |key| self.task_on(key).is_some_and(|task| task.kill.is_some());
+        let keys = self.reservations.all.keys();
+        keys.filter(|key| is_ending(key) && self.is_upgraded(key))
+            .count()
+    }
+
     /// Whether enough of the idle reservation `key` is offered on the agent `on` to launch a task
     /// on it. Volumes that are known to exist must all be in the offer: the containers of a pod are
     /// freed before its executor, which has the volumes. Otherwise any part of the reservation is
