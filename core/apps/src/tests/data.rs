@@ -85,8 +85,8 @@ fn a_return_leaves_a_grown_volume_as_it_is() {
     assert_eq!(host.reserved(), [1, 100, 450]);
 }
 
-#[test]
-fn the_volume_of_a_canary_does_not_return_to_the_old_version() {
+/// Two instances with volumes whose update awaits promotion: the old task and the canary.
+fn held_update() -> (Host, Arc<Task>, Arc<Task>) {
     let mut db = sized("/db", 100, 100);
     db.instances = 2;
     db.rollout.canaries = 1;
@@ -95,26 +95,29 @@ fn the_volume_of_a_canary_does_not_return_to_the_old_version() {
     let tasks = host.bench.view("/db").tasks;
     let [old, canary] =
         [true, false].map(|is_old| tasks.values().find(|t| t.is_outdated == is_old).unwrap());
-    host.bench.report(&canary.id, TaskState::Killed);
-    let tasks = Selection::Tasks(vec![old.id.clone()]);
-    let wipe = false;
-    host.bench.request(Request::Kill { tasks, wipe }).unwrap();
-    host.run(4);
+    (host, Arc::clone(old), Arc::clone(canary))
+}
+
+fn assert_new_version_only_on_volume_of(canary: &Task, host: &Host) {
     let tasks = host.bench.view("/db").tasks;
     let is_upgraded = |task: &Arc<Task>| task.reservation == canary.reservation;
     assert!(tasks.len() == 2 && tasks.values().all(|t| t.is_outdated != is_upgraded(t)));
 }
 
 #[test]
+fn the_volume_of_a_canary_does_not_return_to_the_old_version() {
+    let (mut host, old, canary) = held_update();
+    host.bench.report(&canary.id, TaskState::Killed);
+    let tasks = Selection::Tasks(vec![old.id.clone()]);
+    let wipe = false;
+    host.bench.request(Request::Kill { tasks, wipe }).unwrap();
+    host.run(4);
+    assert_new_version_only_on_volume_of(&canary, &host);
+}
+
+#[test]
 fn a_stopping_canary_is_not_replaced_on_a_volume_of_the_old_version() {
-    let mut db = sized("/db", 100, 100);
-    db.instances = 2;
-    db.rollout.canaries = 1;
-    let mut host = Host::with(&db);
-    host.change(put(&with_cmd(&db, "two")));
-    let tasks = host.bench.view("/db").tasks;
-    let [old, canary] =
-        [true, false].map(|is_old| tasks.values().find(|t| t.is_outdated == is_old).unwrap());
+    let (mut host, old, canary) = held_update();
     let tasks = Selection::Tasks(vec![canary.id.clone()]);
     let wipe = false;
     host.bench.request(Request::Kill { tasks, wipe }).unwrap();
@@ -124,9 +127,7 @@ fn a_stopping_canary_is_not_replaced_on_a_volume_of_the_old_version() {
     host.run(2);
     host.bench.report(&canary.id, TaskState::Killed);
     host.run(8);
-    let tasks = host.bench.view("/db").tasks;
-    let is_upgraded = |task: &Arc<Task>| task.reservation == canary.reservation;
-    assert!(tasks.len() == 2 && tasks.values().all(|t| t.is_outdated != is_upgraded(t)));
+    assert_new_version_only_on_volume_of(&canary, &host);
 }
 
 #[test]
