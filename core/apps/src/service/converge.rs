@@ -202,12 +202,11 @@ impl Service {
         let is_held = limits.hold.is_some();
         let group_of = self.task_groups(is_held);
         let mut quorum_checked = Vec::new();
-        let mut are_replacements_over = false;
         loop {
             // Kill nothing until reconciliation has shown which tasks still run.
             let may_kill = cx.shared.is_reconciled && *cx.budget > 0;
             limits.may_scale_down = may_kill;
-            limits.may_replace = may_kill && !are_replacements_over && self.can_replace(cx);
+            limits.may_replace = may_kill && self.can_replace(cx);
             let counts = self.step_counts(is_held, &quorum_checked);
             let step = next_step(&counts, &limits);
             let Step::Kill(count, group, reason) = step else {
@@ -217,9 +216,6 @@ impl Service {
             match reason {
                 Reason::Surplus if is_held => {
                     self.kill_some(count, filter, order, KillCause::Scaled, cx);
-                    // During a hold, replacements come first. Those that this kill makes possible
-                    // wait until the app converges again.
-                    are_replacements_over = true;
                 }
                 Reason::Surplus => self.kill_surplus(count, filter, order, cx),
                 Reason::Replaced => {

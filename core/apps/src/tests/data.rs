@@ -131,6 +131,24 @@ fn a_stopping_canary_is_not_replaced_on_a_volume_of_the_old_version() {
 }
 
 #[test]
+fn a_canary_does_not_wait_for_the_end_of_a_surplus_task_whose_volume_is_too_small() {
+    let mut host = Host::with(&sized("/db", 100, 200));
+    host.change(Change::DeleteApp(path("/db")));
+    let mut db = sized("/db", 100, 100);
+    db.instances = 2;
+    host.change(put(&db));
+    let volumes = host.keys(VolumeState::Kept);
+    let replace = BTreeSet::from([host.used_key()]);
+    host.change(Change::Attach { volumes, replace });
+
+    let mut db = sized("/db", 100, 200);
+    db.rollout.canaries = 1;
+    db.kill_selection = KillSelection::OldestFirst;
+    host.bench.change(put(&db));
+    assert_eq!(host.bench.count("/db", |task| task.kill.is_some()), 2);
+}
+
+#[test]
 fn a_kept_volume_holds_only_disk_and_can_be_taken_back() {
     let mut host = Host::with(&sized("/db", 100, 100));
     let first = host.used();
