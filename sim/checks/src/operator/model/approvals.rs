@@ -18,6 +18,8 @@ pub struct Approvals {
     canary: Option<u64>,
     /// The number of the app's build whose rolling update is paused, if any.
     paused: Option<u64>,
+    /// The highest build number that the app has had. A lower one comes from a rollback.
+    newest: u64,
     /// The ids of all tasks in earlier overviews. They are kept because a terminated task can
     /// reappear under a new leader, and must not count as a new launch.
     known: BTreeSet<String>,
@@ -83,7 +85,8 @@ impl Approvals {
                 self.canary = Some(web.build);
             }
             Order::Steer(id, Steering::Pause) if deployment == Some(id) => {
-                self.paused = Some(web.build);
+                // A rollback needs no approval: lost tasks start in its version even in a pause.
+                self.paused = (web.build >= self.newest).then_some(web.build);
                 (self.known).extend(web.tasks.iter().map(|task| task.id.clone()));
             }
             _ => {}
@@ -112,6 +115,7 @@ impl Approvals {
         let Some(web) = overview.app(Workload::Web) else {
             return Ok(());
         };
+        self.newest = self.newest.max(web.build);
         // If no task of another version remains, the rolling update may be complete, so stop
         // treating it as paused or as waiting for a promotion.
         let mut staying = web.tasks.iter().filter(|task| !task.is_leaving);
