@@ -29,6 +29,8 @@ pub(super) struct Mounting {
     pub is_cramped: bool,
     /// For a new named volume: since when the offers of its agent have lacked it.
     pub missed_since: Option<Time>,
+    /// For a new named volume: when this leader first saw it offered after the latest request.
+    pub offered_since: Option<Time>,
 }
 
 /// Whether a kill cannot reach this task, which keeps its record because it may still write.

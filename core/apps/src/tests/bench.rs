@@ -294,6 +294,11 @@ impl Bench {
         self.now.wall.0 -= by.as_millis() as i64;
     }
 
+    pub fn set_clock_forward(&mut self, by: Duration) {
+        self.epoch.0 += by.as_millis() as i64;
+        self.now.wall.0 += by.as_millis() as i64;
+    }
+
     /// Advances the time without a step, as if the leader's process were stopped.
     pub fn pause(&mut self, duration: Duration) {
         self.now.mono = self.now.mono + duration;

@@ -85,6 +85,7 @@ impl Service {
             // The tasks so far have mounted another copy, so they do not prove that it exists.
             requested_at: past.requested_at.map(|at| at.max(cx.now.wall)),
         };
+        self.mounting.offered_since = None;
         cx.shared.pool.count_volume(&reservation.agent.id);
         self.reservations.restore(Arc::clone(key), reservation);
         if occupied.is_some() {

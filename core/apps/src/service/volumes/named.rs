@@ -17,7 +17,7 @@ use tepui_workload::{Agent, Fit, Needs};
 
 /// A master stops offering the resources of an unresponsive agent well within this time. So a later
 /// offer of a new volume proves that its agent has created it.
-const CREATED_WITHIN_MILLIS: i64 = 10 * 60 * 1000;
+const CREATED_WITHIN: Duration = Duration::from_mins(10);
 /// How long the offers of an agent must lack a new volume before its creation counts as lost. A
 /// single offer may have only a part of the agent's resources.
 const MISSED_FOR: Duration = Duration::from_secs(5);
@@ -125,6 +125,7 @@ impl Service {
         }
         reservation.has_run = false;
         reservation.requested_at = Some(cx.now.wall);
+        self.mounting.offered_since = None;
         let key = Arc::clone(key);
         self.store_reservation(&key, cx);
         true
@@ -161,8 +162,10 @@ impl Service {
             return;
         };
         if let Some(reservation) = self.reservations.all.get_mut(key) {
-            let requested_at = &mut reservation.requested_at;
-            let proven = requested_at.take_if(|at| at.0 + CREATED_WITHIN_MILLIS < cx.now.wall.0);
+            // The wall clock would not do: that of the request's leader may be far behind.
+            let offered_since = *self.mounting.offered_since.get_or_insert(cx.now.mono);
+            let is_proven = offered_since + CREATED_WITHIN < cx.now.mono;
+            let proven = reservation.requested_at.take_if(|_| is_proven);
             if proven.is_some() || !reservation.has_run || reservation.sizes != [volume.size] {
                 reservation.has_run = true;
                 reservation.sizes = vec![volume.size];

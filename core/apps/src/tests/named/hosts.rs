@@ -140,6 +140,19 @@ fn a_volume_that_only_the_master_has_seen_is_created_again_but_no_older_one() {
 }
 
 #[test]
+fn a_jump_of_the_clock_does_not_prove_that_a_volume_was_created() {
+    let mut cluster = Cluster::new();
+    let empty = cluster.host.machines[0].total.clone();
+    cluster.deploy(shop(&["data"], &[]));
+    let key = cluster.key("/shop/data");
+    cluster.host.bench.set_clock_forward(DAY);
+    cluster.run(1);
+    cluster.host.machines[0].total = empty;
+    cluster.run(10);
+    assert!(cluster.host.on_disk(0).contains(&key));
+}
+
+#[test]
 fn a_volume_is_created_again_if_its_agent_has_only_the_reservation() {
     let mut cluster = Cluster::new();
     cluster.deploy(shop(&["data"], &[]));
