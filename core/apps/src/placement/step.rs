@@ -359,6 +359,10 @@ fn launch_on_hold(counts: &Counts, limits: &Limits, hold: &Hold) -> Step {
             return Step::Launch(canaries);
         }
     }
+    if slots_for_lost == 0 && on_own_volumes.min(slots) > 0 {
+        // The lost tasks wait for ending ones, and cannot use the canaries' volumes.
+        return Step::Launch(on_own_volumes.min(slots));
+    }
     Step::Refill(lost.min(slots_for_lost))
 }
 

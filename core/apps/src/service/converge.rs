@@ -119,7 +119,7 @@ impl Service {
             Step::Kill(..) => unreachable!("all kills were carried out"),
         }
         if app.unreachable == UnreachableStrategy::Disabled {
-            self.missing = self.missing.saturating_sub(self.unhealthy_ends());
+            self.missing = self.missing.saturating_sub(self.unhealthy_ends(&limits));
         }
         if limits.hold.is_some() {
             // The rolling update is paused or waits for a promotion, so it cannot finish yet.
@@ -145,13 +145,16 @@ impl Service {
     }
 
     /// The number of tasks that were killed for failing the leader's probes, and have not ended.
-    /// Their host may only be cut off, so they may still run.
-    fn unhealthy_ends(&self) -> usize {
+    /// Their host may only be cut off, so they may still run. Leaves out those whose replacements
+    /// `limits` already keep back, or each would keep a second instance down.
+    fn unhealthy_ends(&self, limits: &Limits) -> usize {
+        let awaits_ends = limits.waits_for_ends && limits.upgrade.capacity <= limits.wanted;
         let ending = self
             .tasks
             .members(|class| class.condition == Condition::Ending);
         ending
             .filter(|task| task.kill == Some(KillCause::Unhealthy))
+            .filter(|task| !awaits_ends || is_absent_writer(task))
             .count()
     }
 

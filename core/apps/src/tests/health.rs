@@ -1,5 +1,6 @@
 //! Tests the health checks and readiness checks of apps.
 
+use super::hosts::{Host, sized};
 use super::*;
 
 fn checked(protocol: HealthProtocol) -> App {
@@ -70,6 +71,22 @@ fn an_app_that_must_not_run_twice_waits_for_the_end_of_an_unhealthy_task() {
     bench.report(&task, TaskState::GoneByOperator);
     bench.wait(10 * SECOND);
     assert_eq!(bench.offer().len(), 1);
+}
+
+#[test]
+fn an_unhealthy_task_that_does_not_end_keeps_no_other_instance_down() {
+    let mut db = sized("/db", 100, 100);
+    db.instances = 2;
+    db.health_checks = checked(HealthProtocol::Http).health_checks;
+    let mut host = Host::with(&db);
+    host.bench.answer_probes(200);
+    host.end_all_tasks();
+    fail_probes_for(&mut host.bench, 20 * SECOND);
+    assert_eq!(host.bench.count("/db", |task| task.kill.is_some()), 2);
+    let ended = host.bench.task_ids("/db").remove(0);
+    host.bench.report(&ended, TaskState::Killed);
+    host.run(8);
+    assert_eq!(host.bench.count("/db", |task| task.kill.is_none()), 1);
 }
 
 /// Advances the time by `duration`, and fails every probe meanwhile.

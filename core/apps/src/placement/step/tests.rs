@@ -128,7 +128,7 @@ fn a_held_update_starts_only_its_canaries() {
         ("oo", canary, Refill(1)),
         ("oo", backoff, Launch(1)),
         ("ok", canary, Refill(1)),
-        ("oxxv", canary, Refill(0)),
+        ("oxxv", canary, Launch(1)),
         ("oom", canary, Kill(1, Moving, Replaced)),
         ("oom", with(canary, |one| one.has_moves = true), Refill(1)),
         ("oooa", canary, Kill(1, Abandoned, Replaced)),
