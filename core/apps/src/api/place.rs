@@ -132,7 +132,7 @@ pub enum PlaceRequest {
     StateSaved {
         /// The job's serial.
         serial: u64,
-        /// All backups of the state that the place has now.
+        /// All backups of the state that the place has now, in the order in which they were saved.
         result: Result<Vec<SavedState>, StateFailure>,
     },
 }

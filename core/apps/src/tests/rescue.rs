@@ -163,16 +163,22 @@ fn a_copy_of_the_older_volume_decides_nothing() {
 
 #[test]
 fn a_kept_volume_gets_its_whole_time_again() {
-    let mut host = Host::with(&db("/db"));
-    host.change(Change::DeleteApp(path("/db")));
-    let backup = host.bench.entries.clone();
-    host.bench.wait(DAY / 2);
-    rescue(&mut host, &backup);
-    for kept in [1, 0] {
-        host.run(2);
-        host.bench.wait(DAY * 3 / 4);
-        host.run(2);
-        assert_eq!(host.on_disk(0).len(), kept);
+    for clock_error in [Duration::ZERO, 30 * DAY] {
+        let mut host = Host::with(&db("/db"));
+        // Versions stay ahead after the clock is corrected.
+        host.bench.set_clock_forward(clock_error);
+        host.change(put(&app("/other", 0)));
+        host.bench.set_clock_back(clock_error);
+        host.change(Change::DeleteApp(path("/db")));
+        let backup = host.bench.entries.clone();
+        host.bench.wait(DAY / 2);
+        rescue(&mut host, &backup);
+        for kept in [1, 0] {
+            host.run(2);
+            host.bench.wait(DAY * 3 / 4);
+            host.run(2);
+            assert_eq!(host.on_disk(0).len(), kept);
+        }
     }
 }
 

@@ -251,9 +251,15 @@ impl Volumes {
         // rescued. Its record may come from a backup, and after that backup the volume may have
         // been undeleted and detached again.
         if let Some(rescued_at) = self.search.rescued_at()
-            && kept.since.0 <= rescued_at
+            && kept.state != VolumeState::Spare
         {
-            let earliest = after(rescued_at, turn.apps().config.keep_volumes.max(DAY));
+            // A later `since` may be from the backup too: versions stay ahead after a wrong clock.
+            // A volume that was really detached later does not expire before this time anyway.
+            let mut time = turn.apps().config.keep_volumes;
+            if kept.since.0 <= rescued_at {
+                time = time.max(DAY);
+            }
+            let earliest = after(rescued_at, time);
             if kept.until < earliest {
                 self.resume_keep_time(key, earliest, turn);
                 return;

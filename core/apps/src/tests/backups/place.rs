@@ -2,6 +2,7 @@
 
 use super::*;
 use tepui_core::rng::Rng;
+use tepui_core::time::Wall;
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -16,6 +17,20 @@ fn with_a_place_one_host_is_enough_and_the_state_follows_the_backups() {
     (0..60).for_each(|_| site.pass(HOUR));
     assert_eq!(site.storage.ids().len(), 2);
     assert!((24..45).contains(&site.storage.states.len()));
+}
+
+#[test]
+fn states_from_a_clock_that_was_ahead_do_not_displace_later_ones() {
+    let mut site = Site::with_place();
+    let taken_at = Wall(site.storage.states[0].taken_at.0 + 30 * 86_400_000);
+    let ahead = (0..24).map(|index| SavedState {
+        id: format!("ahead-{index}").into(),
+        taken_at,
+    });
+    site.storage.states.extend(ahead);
+    (0..40).for_each(|_| site.pass(HOUR));
+    let mut latest = site.storage.states.iter().rev().take(24);
+    assert!(latest.all(|state| state.taken_at < taken_at));
 }
 
 #[test]

@@ -16,7 +16,6 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::cmp::Reverse;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::scheduler::replicated::Entries;
@@ -85,12 +84,12 @@ pub(super) struct Place {
     expired_states: Vec<Arc<str>>,
 }
 
-/// The states that the next save deletes.
-fn expired_states(mut states: Vec<SavedState>) -> Vec<Arc<str>> {
-    states.sort_by_key(|state| Reverse(state.taken_at));
+/// The states that the next save deletes. Their order tells their age, because the times of a
+/// clock that was ahead would make old states look like the newest.
+fn expired_states(states: Vec<SavedState>) -> Vec<Arc<str>> {
     let mut calendar = STATE_CALENDAR.selection();
     let mut expired = Vec::new();
-    for (index, state) in states.into_iter().enumerate() {
+    for (index, state) in states.into_iter().rev().enumerate() {
         if !calendar.keeps(state.taken_at) && index >= STATES_KEPT {
             expired.push(state.id);
         }
