@@ -3,7 +3,7 @@
 use super::{Apps, Deployments, Running};
 use crate::api::{Action, AppDifference, Deployment, DeploymentId, DeploymentView, Error};
 use crate::definition::{PathId, Version};
-use crate::service::Service;
+use crate::service::{Service, why_paused};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
@@ -98,6 +98,9 @@ impl Deployments {
         let active = apps.services.get(id)?.active().map(|active| active.version);
         if active == apps.catalog.app(id).map(|wanted| wanted.version) {
             return None;
+        }
+        if running.rollout_state.is_paused {
+            return Some(why_paused(id));
         }
         if let Some(why) = running.edges.why_pending(id) {
             return Some(why);

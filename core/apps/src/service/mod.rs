@@ -52,7 +52,7 @@ pub use record::trace;
 pub use record::{
     healthy_task, restore, service_without_messages, settled_service, task_without_messages,
 };
-pub use rollout::{RolloutPlan, Verdict};
+pub use rollout::{RolloutPlan, Verdict, why_paused};
 pub use scratch::{SCRATCH_MARK, ScratchVolume, is_scratch};
 pub use spec::{needs, spare_needs};
 pub use volumes::{Detached, Past, named_needs};

@@ -7,7 +7,7 @@ use super::held::is_new;
 use super::tasks::{Class, Condition};
 use super::{Context, Service, Timer};
 use crate::api::{ActionKind, FailedDeployment, Outcome, Phase, RolloutView, Task};
-use crate::definition::{Definition, Rollout};
+use crate::definition::{Definition, PathId, Rollout};
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
@@ -77,6 +77,10 @@ pub enum Verdict {
     Bypass,
     /// The deployment fails. The string is the cause, phrased as the end of a sentence.
     Fail(String),
+}
+
+pub fn why_paused(id: &PathId) -> String {
+    format!("Its deployment is paused: tepui resume {id}")
 }
 
 impl RolloutTracker {
@@ -363,7 +367,7 @@ impl Service {
         let view = self.rollout(now)?;
         let id = &self.id;
         Some(match (view.phase, view.promotes_in) {
-            (Phase::Paused, _) => format!("Its deployment is paused: tepui resume {id}"),
+            (Phase::Paused, _) => why_paused(id),
             (Phase::AwaitingPromotion, Some(left)) => format!(
                 "Its canaries are ready, and will be promoted in {} s if they stay ready.",
                 left.as_millis().div_ceil(1000)

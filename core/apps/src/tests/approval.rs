@@ -100,6 +100,7 @@ fn a_pause_holds_an_update_that_waits_for_another_app() {
     };
     bench.request(Request::apply(both)).expect("forced");
     control(&mut bench, Control::Pause);
+    assert!(bench.why("/shop/web").contains("tepui resume /shop/web"));
     for task_id in bench.task_ids("/shop/web") {
         bench.report(&task_id, TaskState::Killed);
     }

@@ -43,13 +43,15 @@ fn a_broken_version_returns_and_a_good_one_is_promoted() {
         "{errors}"
     );
     assert!(says(&site, &["status"]).contains("canaries of /web"));
+    let scaling = says(&site, &["scale", "web", "3", "--force", "--dry-run"]);
+    assert!(scaling.contains("tepui promote /web"), "{scaling}");
     says(&site, &["pause", "web", "--yes"]);
     assert!(says(&site, &["apps"]).contains("paused"));
     says(&site, &["resume", "web", "--yes"]);
     assert_eq!(app()["tasksRunning"], 3);
     says(&site, &["pause", "web", "--yes"]);
     // The command does not wait, since the deployment stays paused.
-    says(&site, &["promote", "web", "--yes"]);
+    assert!(says(&site, &["promote", "web", "--yes"]).contains("stays paused"));
     assert_eq!(app()["tasksRunning"], 3);
     let (code, _, errors) = run(&site, &["resume", "web", "--yes"]);
     assert!(

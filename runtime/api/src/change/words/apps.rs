@@ -160,6 +160,14 @@ impl Wording<'_> {
         Some(format!("The rolling update stays paused until `{resume}`."))
     }
 
+    fn paused_promotion_text(&self) -> Option<String> {
+        if !self.plan.is_paused || !matches!(self.change, Change::Promote { .. }) {
+            return None;
+        }
+        let resume = command(["resume", self.change.name()]);
+        Some(format!("It stays paused until `{resume}`."))
+    }
+
     fn preview(&self, scheduler: &Scheduler, now: Moment) -> Planned {
         let Wording { change, part, plan } = *self;
         let [verb, _] = self.verbs();
@@ -189,12 +197,7 @@ impl Wording<'_> {
             let text = effects::remark_text(remark, &self.id(), now);
             preview.effects.push(text);
         }
-        if plan.is_paused && matches!(change, Change::Promote { .. }) {
-            let resume = command(["resume", change.name()]);
-            preview
-                .effects
-                .push(format!("It stays paused until `{resume}`."));
-        }
+        preview.effects.extend(self.paused_promotion_text());
         fit::of_app(preview, scheduler, change, part);
         effects::say_exposure(preview, part);
         planned.only_adds = part.is_new && !part.takes_over && preview.ends == 0;
@@ -223,7 +226,7 @@ impl Wording<'_> {
             Change::PutGroup { .. } if part.is_unchanged => format!("Group {id} is unchanged."),
             _ => format!("{past} {}.", self.object()),
         };
-        if let Some(paused) = self.pause_text() {
+        if let Some(paused) = self.pause_text().or_else(|| self.paused_promotion_text()) {
             done = format!("{done} {paused}");
         }
         let mut described = Planned::default();

@@ -71,6 +71,14 @@ pub fn add(part: &mut Part, subject: &SubjectFacts, change: &Change, changed: &C
     };
     let old = &*view.definition.app;
     let remarks = &mut part.remarks;
+    // These take over the rolling update, and do not approve it.
+    let continues = matches!(
+        change,
+        Change::Scale { instances: 1.., .. } | Change::Restart { .. }
+    );
+    if continues && subject.has_canaries {
+        remarks.extend(canaries(old));
+    }
     match (change, subject.wanted.first()) {
         (Change::Scale { instances: 0, .. }, _) => {
             if old.autoscale.is_some_and(|rules| rules.min == 0) {
@@ -78,7 +86,7 @@ pub fn add(part: &mut Part, subject: &SubjectFacts, change: &Change, changed: &C
             }
         }
         (Change::Scale { .. }, _) if old.autoscale.is_some() => remarks.push(Remark::Autoscaled),
-        // A restart keeps the app's version, so it uses no canaries and only the deadline applies.
+        // A restart keeps the app's version, so it adds no canaries.
         (Change::Restart { .. }, _) => remarks.extend(deadline(old)),
         (_, Some(wanted)) => {
             let after = difference(&changed.deployment, id).and_then(|one| one.after.as_ref());
@@ -91,12 +99,7 @@ pub fn add(part: &mut Part, subject: &SubjectFacts, change: &Change, changed: &C
             };
             if part.effects.iter().any(is_replaced) {
                 add_resizing(remarks, old, wanted);
-                if new.rollout.canaries > 0 {
-                    remarks.push(Remark::Canaries {
-                        count: new.rollout.canaries,
-                        promote_seconds: new.rollout.auto_promote.map(|time| time.as_secs_f64()),
-                    });
-                }
+                remarks.extend(canaries(new));
                 remarks.extend(deadline(new));
             } else if wanted.persistent_volumes().len() < old.persistent_volumes().len() {
                 remarks.push(Remark::KeepsAddedVolumeSettings);
@@ -104,6 +107,13 @@ pub fn add(part: &mut Part, subject: &SubjectFacts, change: &Change, changed: &C
         }
         _ => {}
     }
+}
+
+fn canaries(app: &App) -> Option<Remark> {
+    (app.rollout.canaries > 0).then(|| Remark::Canaries {
+        count: app.rollout.canaries,
+        promote_seconds: app.rollout.auto_promote.map(|time| time.as_secs_f64()),
+    })
 }
 
 fn deadline(app: &App) -> Option<Remark> {

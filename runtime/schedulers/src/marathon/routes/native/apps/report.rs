@@ -75,6 +75,8 @@ pub struct SubjectFacts {
     exists: bool,
     /// The app or pod that the change names.
     pub view: Option<AppView>,
+    /// Whether the app's rolling update has canaries that are not promoted yet.
+    pub has_canaries: bool,
     /// The definitions that the change asks for. The scheduler may complete them.
     pub wanted: Vec<Arc<App>>,
     /// The version to which the change reverts.
@@ -373,7 +375,11 @@ impl SubjectFacts {
             ),
             Target::Deployment(_) => (None, true),
         };
+        let rollout = view
+            .as_ref()
+            .and_then(|view| services.rollout(now, &view.definition.app.id));
         SubjectFacts {
+            has_canaries: rollout.is_some_and(|rollout| rollout.canaries > 0),
             failure: view.as_ref().and_then(|view| failure(services, now, view)),
             target,
             hints,
