@@ -94,13 +94,18 @@ impl Deployments {
     /// Explains that an app waits for an earlier step of its deployment, if it does. The sentence
     /// is shown to users who ask why the app's new version has not started.
     pub fn why_waiting_for_step(&self, id: &PathId, apps: Apps<'_>) -> Option<String> {
+        let why = self.why_not_reached(id, apps)?;
+        if self.locking(id)?.rollout_state.is_paused {
+            return Some(format!("{why} {}", why_paused(id)));
+        }
+        Some(why)
+    }
+
+    fn why_not_reached(&self, id: &PathId, apps: Apps<'_>) -> Option<String> {
         let running = self.locking(id)?;
         let active = apps.services.get(id)?.active().map(|active| active.version);
         if active == apps.catalog.app(id).map(|wanted| wanted.version) {
             return None;
-        }
-        if running.rollout_state.is_paused {
-            return Some(why_paused(id));
         }
         if let Some(why) = running.edges.why_pending(id) {
             return Some(why);
