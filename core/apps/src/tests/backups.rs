@@ -497,6 +497,20 @@ fn a_schedule_that_was_removed_can_be_put_back_without_endangering_backups() {
 }
 
 #[test]
+fn the_schedule_of_a_removed_namesake_endangers_the_backups_of_an_undeleted_app() {
+    let mut site = Site::with(&["b"]);
+    let key = site.host.used_key();
+    let without = sized("/db", 100, 100);
+    for app in [&without, &db(1)] {
+        site.host.change(put(app));
+        site.host.change(Change::DeleteApp(path("/db")));
+    }
+    site.host.take_back(&key);
+    let services = &site.host.bench.services;
+    assert!(services.endangers_backups(Some(&without), &db(1)));
+}
+
+#[test]
 fn a_rollback_does_not_lower_keep() {
     let mut host = Host::with(&db(2));
     host.change(put(&db(30)));

@@ -110,17 +110,17 @@ impl Volumes {
             return false;
         };
         let current = before.and_then(|app| app.backup.clone());
+        // A named volume that returns to its group has its schedule and its backups again. The kept
+        // volumes of an app do not return, so their schedules say nothing about its backups.
+        let returning = after.id.is_named_volume().then_some(&after.id);
         // A user who may remove a schedule may put it back.
         let old = (current.or_else(|| last_policy(&after.id, apps)))
-            .or_else(|| self.unused_definition(&after.id, apps)?.app.backup.clone());
+            .or_else(|| self.unused_definition(returning?, apps)?.app.backup.clone());
         if old.is_some_and(|old| !new.endangers(&old)) {
             return false;
         }
         let mut keys = apps.attached_keys(&after.id);
-        // A named volume that returns to its group has its backups again.
-        let unused = self
-            .unused_record(&after.id)
-            .filter(|_| after.id.is_named_volume());
+        let unused = returning.and_then(|id| self.unused_record(id));
         keys.extend(unused.map(|(key, _)| Arc::clone(key)));
         keys.iter().any(|key| {
             let mut own = self.backups.of_volume(key);
