@@ -141,7 +141,12 @@ fn keeps_pause(
         .values()
         .any(|task| task.is_outdated && is_alive(task));
     let continues = new.app.instances > 0 && old.app.instances > 0 && new.app.same_tasks(&old.app);
+    // A rollback needs no approval. So if its successor leaves the app out, nothing holds a later
+    // deployment back, such as a restart for a changed secret.
+    let is_left = view.deployment != failed_deployment.successor
+        && rollouts.rollbacks.contains(&failed_deployment.deployment);
     if !is_superseded
+        || is_left
         || !is_upgrading
         || !continues
         || !rollouts.stays_paused(&failed_deployment.deployment)

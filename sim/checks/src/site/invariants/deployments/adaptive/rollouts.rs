@@ -28,6 +28,8 @@ pub struct Rollouts {
     /// The deployments that need no promotion: those that a user has promoted, and rollbacks.
     free: BTreeSet<DeploymentId>,
     paused: BTreeSet<DeploymentId>,
+    /// The rollbacks that a user has requested.
+    pub rollbacks: BTreeSet<DeploymentId>,
     /// The configurations of good builds whose deployments have succeeded.
     proven: BTreeSet<(PathId, Version)>,
     /// The tasks whose moves the current leader has accepted, each with the time of the request.
@@ -136,6 +138,9 @@ impl Rollouts {
             // If the deployment was superseded by a change with the same build, its promotion
             // carries over to the new deployment.
             let is_same = before.is_some_and(|old| build_of(&old.definition.app) == build_of(app));
+            if self.is_undoing {
+                self.rollbacks.extend(failed_deployment.successor.clone());
+            }
             if self.is_undoing || (is_same && self.free.contains(&failed_deployment.deployment)) {
                 self.free.extend(failed_deployment.successor.clone());
             }
