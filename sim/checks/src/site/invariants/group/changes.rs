@@ -343,6 +343,13 @@ impl Site {
                 // The app gets back the volume that it had.
                 self.hosts.rows.release(&Owner::App(name.clone()));
             }
+            if let SiteOrder::Deploy { file, .. } = order
+                && !file.apps.contains_key(name)
+            {
+                // The order has removed the app, and was rolled back in the same step. Without a
+                // keep time, its volume is gone.
+                self.hosts.rows.release(&Owner::App(name.clone()));
+            }
         }
         for copy in before
             .copies
