@@ -145,8 +145,10 @@ impl Service {
     }
 
     /// The number of tasks that were killed for failing the leader's probes, and have not ended.
-    /// Their host may only be cut off, so they may still run. Leaves out those whose replacements
-    /// `limits` already keep back, or each would keep a second instance down.
+    /// Their host may only be cut off, so they may still run.
+    ///
+    /// Leaves out the tasks that already count against the capacity in `limits`. Counted twice,
+    /// such a task would also block the restart of another instance.
     fn unhealthy_ends(&self, limits: &Limits) -> usize {
         let awaits_ends = limits.waits_for_ends && limits.upgrade.capacity <= limits.wanted;
         let ending = self

@@ -162,7 +162,7 @@ impl Service {
             return;
         };
         if let Some(reservation) = self.reservations.all.get_mut(key) {
-            // The wall clock would not do: that of the request's leader may be far behind.
+            // Use monotonic time, because an earlier leader's wall clock may have been wrong.
             let offered_since = *self.mounting.offered_since.get_or_insert(cx.now.mono);
             let is_proven = offered_since + CREATED_WITHIN < cx.now.mono;
             let proven = reservation.requested_at.take_if(|_| is_proven);
