@@ -8,6 +8,7 @@
 mod action;
 mod change;
 pub mod contents;
+mod image;
 mod indexed_map;
 pub mod one_off;
 mod rights;
@@ -19,6 +20,7 @@ mod tests;
 
 pub use action::{Action, Verb};
 pub use change::{AccessReject, Change, check_secret_name, why_revoked};
+pub use image::{CLUSTER_REGISTRY, ImageName};
 pub use indexed_map::{IndexedMap, MapIndex, SecretIndex, SecretTable, TokenIndex, TokenTable};
 pub use rights::{
     Acls, HostPath, Launch, LaunchDenied, Object, Rights, Rule, SEALING_KEY_PREFIX, acl_covers,

@@ -98,6 +98,8 @@ pub struct Launch {
     pub host_paths: Vec<HostPath>,
     /// The names of the secrets that the task uses.
     pub secrets: Vec<String>,
+    /// The names of the task's images.
+    pub images: Vec<String>,
 }
 
 /// A file or directory of the host that a task uses.
@@ -128,6 +130,12 @@ pub enum LaunchDenied {
     /// The principal may not use this secret.
     #[error("use the secret '{0}'")]
     Secret(String),
+    /// The principal may not deploy the app with this id, after which a pushed image is named.
+    #[error(
+        "use the image {}{0}, which requires the permission to deploy {0}",
+        super::CLUSTER_REGISTRY
+    )]
+    Image(String),
 }
 
 /// Whether `pattern` matches `name`. A trailing `%` matches any non-empty string, so `/shop/%`
@@ -238,18 +246,27 @@ impl Rights {
         }
         for name in &launch.secrets {
             let is_allowed = match name.strip_prefix(SEALING_KEY_PREFIX) {
-                // A scheduler launches the tasks of all apps, and has all secrets.
-                Some(app) => {
-                    self.allows(Action::UpdateApps, &Object::app(app))
-                        || self.secrets.iter().any(|pattern| pattern == ALL)
-                }
+                Some(app) => self.acts_for_app(app),
                 None => any_covers(&self.secrets, name),
             };
             if !is_allowed {
                 return Err(LaunchDenied::Secret(name.clone()));
             }
         }
+        let pushed = launch.images.iter();
+        for path in pushed.filter_map(|name| super::ImageName::of(name).cluster_path()) {
+            if !self.acts_for_app(path) {
+                return Err(LaunchDenied::Image(path.into()));
+            }
+        }
         Ok(())
+    }
+
+    /// Whether the principal's tasks may use the sealed values and the images of this app.
+    fn acts_for_app(&self, app: &str) -> bool {
+        // A scheduler launches the tasks of all apps, and has all secrets.
+        self.allows(Action::UpdateApps, &Object::app(app))
+            || self.secrets.iter().any(|pattern| pattern == ALL)
     }
 
     /// Whether apps, jobs and one-off commands of the principal may mount the named volume with

@@ -197,6 +197,18 @@ fn add_parts(
         add_privilege(launch, is_cluster, CLUSTER_NETWORK);
     }
     let docker = container.docker.as_deref();
+    let own = container.mesos.iter().filter_map(|own| own.image.as_ref());
+    let mounted = container
+        .volumes
+        .iter()
+        .filter_map(|one| one.image.as_ref());
+    let names = own
+        .chain(mounted)
+        .filter_map(|image| image.docker.as_ref()?.name.clone());
+    launch.images.extend(names);
+    launch
+        .images
+        .extend(docker.and_then(|own| own.image.clone()));
     let has_driver = docker.is_some_and(|docker| docker.volume_driver.is_some());
     for volume in &container.volumes {
         add_volume(launch, volume, has_driver);

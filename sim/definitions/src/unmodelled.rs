@@ -24,7 +24,7 @@ pub(crate) fn of_app(app: &App, has_balancers: bool) -> Option<String> {
         accepted_roles: _, health_checks: _, every_agent: _, instances: _, role: _,
         readiness_checks: _, dependencies: _, labels: _, backoff: _, upgrade: _, kill_selection: _,
         unreachable: _, kill_grace: _, rollout: _, disk_constraints: _, has_group_role: _, pod: _,
-        naming: _, lifecycle: _, conventions: _,
+        naming: _, lifecycle: _, conventions: _, pins: _,
         // It has a hint of its own.
         autoscale: _,
     } = app;

@@ -7,6 +7,7 @@ mod denial;
 mod deployment;
 mod error;
 mod hint;
+mod image;
 mod named;
 mod output;
 mod place;
@@ -34,6 +35,7 @@ pub use denial::Denial;
 pub use deployment::{Action, ActionKind, AppDifference, Deployment, DeploymentId, DeploymentView};
 pub use error::{Error, Problem};
 pub use hint::{Hint, OtherApp};
+pub use image::{Blob, ImageId, ImageQuery, ImageUse, Resolution, ResolvedImage};
 pub use named::{
     DataChanges, DataFate, EmptyVolume, LeftVolume, LikelyRename, NamedSet, NamedVolumeView,
     VolumeDifference,

@@ -29,8 +29,8 @@ pub const SECRET_RESTART_LABEL: &str = "TEPUI_RESTART_ON_SECRET_CHANGE";
 pub(crate) const LABEL_BYTES_MAX: usize = 512;
 
 /// An app. Changing any field from `id` to `every_agent` replaces its tasks, and so does changing
-/// `linux`, `tty`, `secrets`, `check`, `limits`, `has_group_role`, `pod`, `naming` or
-/// `conventions`.
+/// `linux`, `tty`, `secrets`, `check`, `limits`, `has_group_role`, `pod`, `naming`,
+/// `conventions` or `pins`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct App {
     /// The id.
@@ -145,6 +145,9 @@ pub struct App {
     /// and otherwise means Docker's conventions.
     #[serde(default)]
     pub conventions: Option<Conventions>,
+    /// For the name of each image, the digest that its tasks run. The scheduler sets it.
+    #[serde(default)]
+    pub pins: BTreeMap<String, String>,
 }
 
 impl App {
@@ -216,6 +219,7 @@ impl App {
             naming: Naming::default(),
             lifecycle: Lifecycle::default(),
             conventions: None,
+            pins: BTreeMap::new(),
         }
     }
 
@@ -401,6 +405,7 @@ impl App {
             naming,
             lifecycle,
             conventions,
+            pins,
         } = other;
         (id, cmd, args, user, env) == (&self.id, &self.cmd, &self.args, &self.user, &self.env)
             && (*cpus, *mem, *disk, *gpus) == (self.cpus, self.mem, self.disk, self.gpus)
@@ -410,7 +415,7 @@ impl App {
             && (check, limits, pod) == (&self.check, &self.limits, &self.pod)
             && (*has_group_role, naming) == (self.has_group_role, &self.naming)
             && lifecycle.restart == self.lifecycle.restart
-            && *conventions == self.conventions
+            && (*conventions, pins) == (self.conventions, &self.pins)
             && same_members(constraints, &self.constraints)
             && *health_checks == self.health_checks
             && other.custom_executor() == self.custom_executor()

@@ -204,6 +204,7 @@ impl App {
             naming: _,
             lifecycle: _,
             conventions: _,
+            pins,
             backup,
             pod,
         } = self;
@@ -212,6 +213,7 @@ impl App {
         program.take(user);
         program.take(env);
         program.take(fetch);
+        program.take(pins);
         program.take_executor(executor);
         if let Some(container) = container {
             program.take_of_container(container);

@@ -70,6 +70,7 @@ pub fn needs(definition: &Definition, config: &Config) -> Needs {
         naming: _,
         lifecycle: _,
         conventions: _,
+        pins: _,
         backup: _,
     } = app;
     Needs {
@@ -184,7 +185,7 @@ pub(super) fn bare(app: &App) -> TaskSpec {
             ..command
         },
         fetch: app.fetch.clone(),
-        container: app.container.clone(),
+        container: app.pinned_container(),
         linux: app.linux.clone(),
         tty: app.tty,
         secrets: app.secrets.clone(),

@@ -145,6 +145,7 @@ fn without_program(app: &App) -> App {
         naming: Naming::default(),
         lifecycle: tepui_apps::Lifecycle::default(),
         conventions: None,
+        pins: Default::default(),
     }
 }
 

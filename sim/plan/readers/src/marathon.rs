@@ -278,6 +278,7 @@ impl App {
             naming: _,
             lifecycle: _,
             conventions: _,
+            pins: _,
         } = definition;
         if *instances > INSTANCES_MAX {
             return Err(format!("instances must be at most {INSTANCES_MAX}"));

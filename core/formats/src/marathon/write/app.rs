@@ -80,6 +80,7 @@ fn keys(json: &mut Object<'_>, app: &App, instances: u32, with_tepui: bool) {
         naming: _,
         lifecycle: _,
         conventions: _,
+        pins: _,
         // The function `secrets_and_roles` writes the following fields.
         secrets: _,
         limits: _,

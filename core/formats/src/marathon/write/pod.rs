@@ -53,6 +53,7 @@ fn keys(json: &mut Object<'_>, app: &App, assigned_ports: &[u16], with_tepui: bo
         naming: _,
         lifecycle: _,
         conventions: _,
+        pins: _,
         // The function `containers` writes the next two fields.
         ports: _,
         health_checks: _,
