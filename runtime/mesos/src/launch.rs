@@ -197,15 +197,9 @@ fn add_parts(
         add_privilege(launch, is_cluster, CLUSTER_NETWORK);
     }
     let docker = container.docker.as_deref();
-    let own = container.mesos.iter().filter_map(|own| own.image.as_ref());
-    let mounted = container
-        .volumes
-        .iter()
-        .filter_map(|one| one.image.as_ref());
-    let names = own
-        .chain(mounted)
-        .filter_map(|image| image.docker.as_ref()?.name.clone());
-    launch.images.extend(names);
+    let own = container.mesos.as_ref().and_then(|own| own.image.as_ref());
+    let name = own.and_then(|image| image.docker.as_ref()?.name.clone());
+    launch.images.extend(name);
     launch
         .images
         .extend(docker.and_then(|own| own.image.clone()));

@@ -335,6 +335,7 @@ impl App {
             secrets,
             check: own.check.as_ref().map(own_check),
             limits: own.limits,
+            pins: self.pins.clone(),
             ..App::new(self.id.clone())
         }
     }
