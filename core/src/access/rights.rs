@@ -1,5 +1,6 @@
 //! Authorization: decides whether a principal may perform an action on an object.
 
+use super::image::{CLUSTER_REGISTRY, ImageName};
 use super::{Action, Verb};
 use crate::resources::Resource;
 
@@ -131,10 +132,7 @@ pub enum LaunchDenied {
     #[error("use the secret '{0}'")]
     Secret(String),
     /// The principal may not deploy the app with this id, after which a pushed image is named.
-    #[error(
-        "use the image {}{0}, which requires the permission to deploy {0}",
-        super::CLUSTER_REGISTRY
-    )]
+    #[error("use the image {CLUSTER_REGISTRY}{0}, which requires the permission to deploy {0}")]
     Image(String),
 }
 
@@ -254,7 +252,7 @@ impl Rights {
             }
         }
         let pushed = launch.images.iter();
-        for path in pushed.filter_map(|name| super::ImageName::of(name).cluster_path()) {
+        for path in pushed.filter_map(|name| ImageName::of(name).cluster_path()) {
             if !self.acts_for_app(path) {
                 return Err(LaunchDenied::Image(path.into()));
             }
