@@ -68,6 +68,10 @@ pub const PROCEDURE: &str = "step:operation:";
 pub const RELEASED_DOMAIN: &str = "step:domain:";
 /// The key of the entry that lists the volumes to restore after the loss of all hosts.
 pub const RECOVERY: &str = "recovery";
+/// The key prefix for one release of a project.
+pub const RELEASE: &str = "release:";
+/// The key prefix for what a release needs from its order until it ends.
+pub const RELEASE_TERMS: &str = "release-terms:";
 /// The key prefix for the result of a request with a key.
 pub const REQUEST: &str = "request:";
 /// The key prefix for the record of one instance's persistent volumes.

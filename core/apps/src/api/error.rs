@@ -117,6 +117,9 @@ pub enum Error {
     /// The request's key cannot be used (HTTP 422).
     #[error("{0}")]
     Key(KeyError),
+    /// The project has no release with this number (HTTP 404).
+    #[error("{0} has no release {1}. `tepui releases {0}` lists those that are kept.")]
+    NoRelease(PathId, u32),
 }
 
 impl Error {

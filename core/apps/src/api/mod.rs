@@ -15,6 +15,7 @@ mod plan;
 mod pod;
 mod probe;
 mod procedure;
+mod release;
 mod request;
 mod routing;
 mod setup;
@@ -55,6 +56,7 @@ pub use procedure::{
     ProcedureRequest, RefusalReason, ReplacedVolume, RestoreSource, UPLOAD_LEASE, UnusedResources,
     VolumePlan, VolumeProcedure, VolumeWork,
 };
+pub use release::{PlannedRelease, Pulls, Release, ReleaseOrder, ReleaseOrigin, ReleaseState};
 pub use request::{
     Affected, Answer, AppChange, Change, Changed, GroupUpdate, Mode, Reply, Request, Selection,
 };

@@ -35,6 +35,11 @@ pub struct Intent {
     /// Whether to delete the volumes of the removed apps instead of keeping them. Named volumes
     /// stay. All changes must be removals.
     pub wipe: bool,
+    /// Makes the changes a release. It may take over the deployments of the same project's
+    /// releases without `force`, unless they are paused or wait for a promotion.
+    pub release: Option<Box<super::ReleaseOrder>>,
+    /// How tags get their digests.
+    pub pulls: super::Pulls,
 }
 
 /// Something that changes no definition.
@@ -227,6 +232,8 @@ pub struct Receipt {
     pub deployment: Option<(DeploymentId, Version)>,
     /// The first [`Receipt::APPS_MAX`] apps that the deployment starts, scales or restarts.
     pub apps: Vec<PathId>,
+    /// The release that the changes have made, or have repeated.
+    pub release: Option<super::PlannedRelease>,
 }
 
 impl Receipt {
@@ -245,6 +252,7 @@ impl Receipt {
         Receipt {
             deployment: Some((deployment.id.clone(), deployment.version)),
             apps: apps.collect(),
+            release: changed.release.clone(),
         }
     }
 }

@@ -154,6 +154,8 @@ pub enum Change {
         /// kept until a user decides about them.
         replace: BTreeSet<Arc<str>>,
     },
+    /// Deploys the definitions of a project's release with this number again. It runs no step.
+    RestoreRelease(PathId, u32),
 }
 
 /// Whether the target of a change must exist.
@@ -206,16 +208,20 @@ pub struct GroupUpdate {
 }
 
 impl GroupUpdate {
-    /// The ids of the apps and pods in this group and in all its subgroups.
+    /// The ids of [`Self::members`].
     pub(crate) fn member_ids(&self) -> Vec<&PathId> {
-        let mut ids = Vec::new();
+        self.members().into_iter().map(|app| &app.id).collect()
+    }
+
+    /// The apps and pods in this group and in all its subgroups.
+    pub(crate) fn members(&self) -> Vec<&App> {
+        let mut members = Vec::new();
         let mut groups = Vec::from([self]);
         while let Some(group) = groups.pop() {
-            let members = group.apps.iter().chain(&group.pods).flatten();
-            ids.extend(members.map(|app| &app.id));
+            members.extend(group.apps.iter().chain(&group.pods).flatten());
             groups.extend(group.groups.iter().flatten());
         }
-        ids
+        members
     }
 }
 
@@ -279,6 +285,8 @@ pub struct Changed {
     pub volumes: Vec<VolumeDifference>,
     /// The data that the change leaves behind, and the volumes that start empty.
     pub data: DataChanges,
+    /// Set if the intent is a release.
+    pub release: Option<super::PlannedRelease>,
 }
 
 /// Something that a [`Change`] would affect. The caller must have the permission for it.

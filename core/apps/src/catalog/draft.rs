@@ -53,7 +53,8 @@ pub struct Draft<'a> {
     pattern_bytes: usize,
     /// For each app that reverts to an earlier version, the service ports that were assigned to
     /// that version. See [`Wanted::reclaimed`].
-    reclaimed: BTreeMap<PathId, Vec<u16>>,
+    pub(super) reclaimed: BTreeMap<PathId, Vec<u16>>,
+    pub(super) additions: super::releases::Additions,
 }
 
 pub(super) struct Wanted {
@@ -67,6 +68,8 @@ pub(super) struct Wanted {
     pub place: String,
     /// Set if the app gets a new version even if its definition is the same.
     pub renewal: Option<Renewal>,
+    /// Whether the app's tasks already run the digests that it gains.
+    pub runs_pins: bool,
 }
 
 /// Why an app is part of a deployment, whether or not the request changes it.
@@ -107,6 +110,7 @@ impl<'a> Draft<'a> {
             origins: BTreeMap::new(),
             pattern_bytes: 0,
             reclaimed: BTreeMap::new(),
+            additions: Default::default(),
         }
     }
 
@@ -118,7 +122,7 @@ impl<'a> Draft<'a> {
     /// Returns the app of an `earlier` version, for reverting to it. Service ports that it cannot
     /// get back are reset to 0. Also records which of its ports the scheduler had assigned, so that
     /// [`Self::put`] does not treat them as chosen by the user.
-    fn prepare_revert(&mut self, earlier: &Definition) -> App {
+    pub(super) fn prepare_revert(&mut self, earlier: &Definition) -> App {
         let id = &earlier.app.id;
         self.reclaimed
             .insert(id.clone(), earlier.assigned_ports.clone());
@@ -166,7 +170,8 @@ impl<'a> Draft<'a> {
     /// Normalises and validates an app, and adds it to the draft as created or updated. Problems
     /// are collected under the JSON path `place`. `restarted_at` overrides the version of the app's
     /// last restart, before which all tasks count as outdated.
-    fn put(&mut self, mut app: App, restarted_at: Option<Version>, place: &str) {
+    pub(super) fn put(&mut self, mut app: App, restarted_at: Option<Version>, place: &str) {
+        self.complete(&mut app);
         app.normalise();
         self.choose_role(&mut app, place);
         let role = app.group_role().unwrap_or(&self.config.role).clone();
@@ -223,6 +228,7 @@ impl<'a> Draft<'a> {
             reclaimed: self.reclaimed.remove(&id).unwrap_or_default(),
             place: place.into(),
             renewal: None,
+            runs_pins: false,
         };
         // `Some(Some(_))` means that the draft already creates or updates this app.
         if let Some(Some(_)) = self.apps.insert(id.clone(), Some(wanted)) {
@@ -325,6 +331,7 @@ impl<'a> Draft<'a> {
                 reclaimed: Vec::new(),
                 place: NO_PATH_PREFIX.into(),
                 renewal: None,
+                runs_pins: false,
             };
             self.apps.insert(id.clone(), Some(unchanged));
         }
@@ -421,7 +428,7 @@ impl<'a> Draft<'a> {
     /// the recursion has a longer id, which limits its depth.
     ///
     /// Problems are collected under the JSON path `place`.
-    fn put_group(&mut self, group: &GroupUpdate, place: &str) {
+    pub(super) fn put_group(&mut self, group: &GroupUpdate, place: &str) {
         let id = &group.id;
         // The API would read `/a/versions` as the versions of `/a`.
         if id.parts().any(|part| part == "versions") {

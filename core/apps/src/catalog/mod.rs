@@ -14,6 +14,7 @@ mod layout;
 mod named;
 mod ports;
 mod proposal;
+mod releases;
 mod roles;
 mod volumes;
 

@@ -139,6 +139,7 @@ impl Draft<'_> {
             reclaimed: Vec::new(),
             place: place.into(),
             renewal: None,
+            runs_pins: false,
         };
         if let Some(Some(_)) = self.volumes.insert(id, Some(wanted)) {
             self.report(Problem::new("/", "occurs more than once"), place);

@@ -4,7 +4,7 @@
 use super::draft::Wanted;
 use super::{Catalog, Draft, dependencies, named, ports};
 use crate::api::{AppDifference, Change, Error, Problem};
-use crate::definition::{Definition, GroupInfo, PathId, Version};
+use crate::definition::{App, Definition, GroupInfo, PathId, Version};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::sync::Arc;
@@ -48,6 +48,8 @@ pub struct Proposal {
     /// Whether the proposal changes whether a group enforces its role, or gives an app a role that
     /// its group does not enforce.
     pub chooses_roles: bool,
+    /// The apps whose outdated tasks the deployment replaces, even if their definitions stay.
+    pub stale: BTreeSet<PathId>,
 }
 
 impl Proposal {
@@ -113,6 +115,7 @@ impl Draft<'_> {
             enforced_before: Vec::new(),
             groups: BTreeMap::new(),
             chooses_roles: false,
+            stale: BTreeSet::new(),
         };
         for (id, after) in core::mem::take(&mut self.groups) {
             let stored = catalog.groups.get(&id);
@@ -311,9 +314,14 @@ fn define(
     };
     // If the change replaces no tasks, it does not count as a configuration change, so the
     // definition keeps its `last_config_change_at`.
+    let with_pins = |app: &App| App {
+        pins: definition.app.pins.clone(),
+        ..app.clone()
+    };
     if let Some(before) = before
         && before.restarted_at == definition.restarted_at
-        && before.app.same_tasks(&definition.app)
+        && (before.app.same_tasks(&definition.app)
+            || (wanted.runs_pins && with_pins(&before.app).same_tasks(&definition.app)))
     {
         if before.app == definition.app && wanted.renewal.is_none() {
             return Ok(Arc::clone(before));

@@ -1,11 +1,13 @@
 //! The images that an app names, and the digests to which a release has fixed them.
 
-use super::App;
+use super::{App, PathId};
 use crate::api::{ImageId, ImageUse};
 use alloc::collections::BTreeSet;
+use alloc::format;
 use alloc::string::String;
+use alloc::vec::Vec;
 use tepui_core::access::ImageName;
-use tepui_workload::{Container, ContainerKind};
+use tepui_workload::{Container, ContainerKind, Mount};
 
 /// With the value `missing`, a release keeps the digest that the app's tag already has.
 pub const PULL_POLICY_LABEL: &str = "TEPUI_PULL_POLICY";
@@ -74,5 +76,20 @@ impl App {
             container.force_pull = false;
         }
         Some(container)
+    }
+
+    /// The named volume for a path that the app's image declares with `VOLUME`. Compose's anonymous
+    /// volumes have the same names, so a file that lists the path later keeps the data.
+    pub(crate) fn image_volume(&self, path: &str) -> Option<PathId> {
+        let text = format!("{} {path}", self.id.parts().next_back()?).to_ascii_lowercase();
+        let words = text.split(|c: char| !c.is_ascii_alphanumeric());
+        let name = Vec::from_iter(words.filter(|word| !word.is_empty())).join("-");
+        self.id.parent()?.named_volume(&name).ok()
+    }
+
+    /// Whether a stored mount is that of an [`Self::image_volume`].
+    pub(crate) fn is_image_volume(&self, mount: &Mount) -> bool {
+        let volume = self.image_volume(&mount.container_path);
+        volume.is_some_and(|id| id.shown() == mount.volume)
     }
 }

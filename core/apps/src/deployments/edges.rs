@@ -265,10 +265,16 @@ impl Deployments {
         orders.collect()
     }
 
-    /// The unfinished apps of the deployment that locks `app`, if that follows edges. A change that
-    /// supersedes it must take them over, or they would start without waiting.
-    pub fn unfinished_beside(&self, app: &PathId) -> impl Iterator<Item = &Arc<Definition>> {
-        let running = self.locking(app).filter(|running| running.follows_edges);
+    /// The unfinished apps of the deployment that locks `app`, if that follows edges or
+    /// `is_of_release`. A change that supersedes it must take them over, or they would start
+    /// without waiting, or keep their outdated tasks.
+    pub fn unfinished_beside(
+        &self,
+        app: &PathId,
+        is_of_release: bool,
+    ) -> impl Iterator<Item = &Arc<Definition>> {
+        let running = self.locking(app);
+        let running = running.filter(|running| running.follows_edges || is_of_release);
         running.into_iter().flat_map(Running::unfinished)
     }
 
@@ -283,7 +289,7 @@ impl Deployments {
     /// For each app of [`Self::unfinished_beside`], the number of unfinished stages before its own.
     pub fn stages_ahead(&self, app: &PathId) -> BTreeMap<&PathId, u32> {
         let mut ahead = BTreeMap::new();
-        if let Some(running) = self.locking(app) {
+        if let Some(running) = self.locking(app).filter(|running| running.follows_edges) {
             let steps = running.plan.steps[running.step()..].iter();
             for (count, stage) in (0..).zip(steps.filter(|step| is_stage(step))) {
                 ahead.extend(stage.iter().map(|action| (&action.app, count)));

@@ -18,6 +18,7 @@ pub(super) struct Failure {
     pub why: String,
     /// The apps that a rollback restores, ordered by id.
     pub targets: Vec<AppDifference>,
+    pub is_of_release: bool,
     with_failed_secrets: BTreeSet<PathId>,
 }
 
@@ -27,13 +28,15 @@ impl Deployments {
     ///
     /// Without `autoRevert`, the deployment is only cancelled. Otherwise this returns its rollback,
     /// which the host must submit immediately, and answer with [`super::Input::Reverted`].
-    /// If the app is optional, the deployment continues without it instead.
+    /// If the app is optional, the deployment continues without it instead. `of_release` has what
+    /// the rollback restores, if the deployment belongs to a release.
     #[must_use]
     pub fn fail(
         &mut self,
         app: &PathId,
         cause: &str,
         state: Option<String>,
+        of_release: Option<Vec<AppDifference>>,
         turn: &mut Turn<'_>,
     ) -> Option<Change> {
         let plan = Arc::clone(&self.locking(app)?.plan);
@@ -48,13 +51,20 @@ impl Deployments {
         // true after the restart has failed, so it can also apply to a later deployment.
         let has_unproven_secrets = service.is_secret_restart();
         let mut reverts = self.should_auto_revert(app, turn.apps());
+        // Without a deadline, only a step can fail, and its author has not chosen to keep it.
+        let has_deadline = service.active().is_some_and(|one| one.app.rollout.deadline.is_some());
+        let of_release = of_release.filter(|_| reverts || !has_deadline);
+        let is_of_release = of_release.is_some();
+        reverts |= is_of_release;
         // Distrust the configuration only after a failed rolling update. One that merely failed to
         // scale up is still good.
         if is_rolling_update && let Some(config) = service.config() {
             turn.order(app, Order::Distrust(config));
         }
         let running = self.locking(app)?;
-        let targets = if running.follows_edges {
+        let targets = if let Some(targets) = of_release {
+            targets
+        } else if running.follows_edges {
             running.targets_after_failure(app, reverts, turn.now, turn.apps())
         } else {
             turn.apps().auto_revert_targets(&plan, turn.now)
@@ -86,6 +96,7 @@ impl Deployments {
             plan,
             why,
             targets,
+            is_of_release,
             with_failed_secrets,
         });
         if needs_rollback {
@@ -93,6 +104,11 @@ impl Deployments {
         }
         self.end_failed(None, turn);
         None
+    }
+
+    /// Why the deployment has failed whose rollback is being submitted.
+    pub fn cause_of_failure(&self) -> Option<&str> {
+        Some(&self.failure.as_ref()?.why)
     }
 
     /// Ends the deployment that has just failed, and records the outcome in all of its apps.

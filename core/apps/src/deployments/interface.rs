@@ -9,7 +9,9 @@ use crate::definition::{Definition, PathId, Version};
 use crate::service::{RolloutPlan, Service, Unapproved};
 use crate::{Config, Writes};
 use alloc::collections::BTreeMap;
+use alloc::string::String;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use tepui_core::time::Now;
 use tepui_workload::SecretVersions;
 
@@ -38,6 +40,16 @@ pub enum Input<'a> {
     PromotionDue(&'a PathId),
     /// The rollback that [`Deployments::fail`] has requested was started, or rejected.
     Reverted(Option<&'a Deployment>),
+}
+
+/// How a deployment has ended.
+#[derive(Clone, Debug)]
+pub enum Ending {
+    Succeeded,
+    /// Holds the cause, as sentences.
+    Failed(String),
+    /// A user has cancelled it, or another deployment has taken over.
+    Stopped,
 }
 
 /// The variants of [`crate::Request`] that this machine answers.
@@ -117,6 +129,11 @@ impl Turn<'_> {
 }
 
 impl Deployments {
+    /// The deployments that have ended since the last call. Call this in each step.
+    pub fn take_endings(&mut self) -> Vec<(DeploymentId, Ending)> {
+        core::mem::take(&mut self.endings)
+    }
+
     pub fn handle(&mut self, input: Input<'_>, turn: &mut Turn<'_>) {
         match input {
             Input::Supersede { id, successor } => self.cancel(id, Some(successor), turn),

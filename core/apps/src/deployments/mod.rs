@@ -11,7 +11,7 @@
 //! check and plan it.
 //!
 //! **Outputs** are [`Order`]s for apps, a rollback as the result of [`Deployments::fail`], events
-//! about deployments, and writes under the keys `deployment:`, `step:` and `brakes:`.
+//! and [`Ending`]s of deployments, and writes under the keys `deployment:`, `step:` and `brakes:`.
 //!
 //! | module | contents |
 //! |---|---|
@@ -40,7 +40,7 @@ mod steps;
 mod versions;
 mod views;
 
-pub use interface::{Apps, Host, Input, Order, Request, Turn};
+pub use interface::{Apps, Ending, Host, Input, Order, Request, Turn};
 #[cfg(test)]
 pub use running::trace;
 pub use running::{RolloutState, apps_of_record};
@@ -48,6 +48,7 @@ pub use running::{RolloutState, apps_of_record};
 use crate::api::DeploymentId;
 use crate::definition::PathId;
 use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
 use running::Running;
 use serde::{Deserialize, Serialize};
 
@@ -60,4 +61,7 @@ pub struct Deployments {
     /// The failure whose rollback the host is submitting. It is `None` between steps.
     #[serde(skip)]
     failure: Option<failure::Failure>,
+    /// The deployments that have ended in this step.
+    #[serde(skip)]
+    endings: Vec<(DeploymentId, Ending)>,
 }

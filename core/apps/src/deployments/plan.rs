@@ -77,7 +77,9 @@ impl Deployments {
         proposal: &Proposal,
         apps: Apps<'_>,
     ) -> (Changed, RolloutState) {
-        let mut plan = plan(proposal, |app| self.must_replace_tasks(app, apps));
+        let mut plan = plan(proposal, |app| {
+            proposal.stale.contains(app) || self.must_replace_tasks(app, apps)
+        });
         let rollout_state = self.initial_rollout_state(changes, &plan, apps);
         let mut resulting = Vec::new();
         let mut created = false;
@@ -108,6 +110,7 @@ impl Deployments {
             is_unchanged,
             volumes: volumes.collect(),
             data: DataChanges::default(),
+            release: None,
         };
         (changed, rollout_state)
     }

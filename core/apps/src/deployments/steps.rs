@@ -1,7 +1,7 @@
 //! Starts, advances and cancels deployments.
 
 use super::failure::failed_deployment;
-use super::{Apps, Deployments, Order, Turn};
+use super::{Apps, Deployments, Ending, Order, Turn};
 use crate::api::{ActionKind, Deployment, DeploymentId, Error, Event, Outcome};
 use crate::catalog::Proposal;
 use crate::definition::{Awaited, Definition, PathId};
@@ -16,6 +16,7 @@ impl Deployments {
         turn: &mut Turn<'_>,
     ) {
         if plan.steps.is_empty() {
+            self.endings.push((plan.id.clone(), Ending::Succeeded));
             turn.emit(Event::DeploymentSucceeded(Arc::clone(plan)));
             return;
         }
@@ -91,6 +92,7 @@ impl Deployments {
             turn.emit(Event::StepSucceeded(Arc::clone(&plan), running.step()));
             if !self.advance(id, turn.step) {
                 self.end(id, turn);
+                self.endings.push((id.clone(), Ending::Succeeded));
                 release_routes(&plan, turn);
                 turn.emit(Event::DeploymentSucceeded(plan));
             } else if !self.begin_step(id, turn) {
@@ -134,10 +136,11 @@ impl Deployments {
             None => (Outcome::Cancelled, "The deployment was cancelled.".into()),
         };
         // If the deployment is cancelled because it has failed, report the cause of that.
-        let reason = match &self.failure {
-            Some(failure) => failure.why.clone(),
-            None => reason,
+        let (reason, ending) = match &self.failure {
+            Some(failure) => (failure.why.clone(), Ending::Failed(failure.why.clone())),
+            None => (reason, Ending::Stopped),
         };
+        self.endings.push((id.clone(), ending));
         let failed_deployment =
             failed_deployment(&running.plan, successor, outcome, reason.clone(), turn.now);
         for app in &running.plan.apps {

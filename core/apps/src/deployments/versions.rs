@@ -9,11 +9,13 @@ use alloc::vec::Vec;
 use tepui_core::time::Now;
 
 impl Deployments {
-    /// Adds to `draft` what `change`, a rollback of the deployment `id`, restores.
+    /// Adds to `draft` what `change`, a rollback of the deployment `id`, restores. `of_release`
+    /// has that for the deployment of a release, unless it has failed.
     pub fn undo(
         &self,
         change: &Change,
         id: &DeploymentId,
+        of_release: Option<Vec<AppDifference>>,
         draft: &mut Draft<'_>,
         now: Now,
         apps: Apps<'_>,
@@ -21,12 +23,15 @@ impl Deployments {
         let running = self
             .get(id)
             .ok_or_else(|| Error::NoDeployment(id.clone()))?;
-        let mut targets = match (change, &self.failure) {
-            (Change::AutoRevert(_), Some(failure)) => failure.targets.clone(),
-            (Change::AutoRevert(_), None) => apps.auto_revert_targets(&running.plan, now),
-            _ => apps.rollback_targets(&running.plan, now),
+        let (mut targets, is_of_release) = match (change, &self.failure, of_release) {
+            (Change::AutoRevert(_), Some(one), _) => (one.targets.clone(), one.is_of_release),
+            (.., Some(targets)) => (targets, true),
+            (Change::AutoRevert(_), ..) => (apps.auto_revert_targets(&running.plan, now), false),
+            _ => (apps.rollback_targets(&running.plan, now), false),
         };
-        running.keep_unreached(&mut targets, apps);
+        if !is_of_release {
+            running.keep_unreached(&mut targets, apps);
+        }
         let mut volumes = running.volumes_before.clone();
         volumes.retain(|(id, before)| {
             // A deployment does not lock volumes, and a later change of one is not undone.
@@ -47,7 +52,7 @@ impl Deployments {
 impl Apps<'_> {
     /// Returns the version to which an app can be rolled back: the newest one from before the
     /// change `app` that has had a ready task, and has neither failed nor been left unapproved.
-    pub(super) fn last_good_version(
+    pub fn last_good_version(
         self,
         app: &AppDifference,
         now: Now,

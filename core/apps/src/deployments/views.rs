@@ -27,6 +27,15 @@ impl Deployments {
         Ok(self.find(id)?.rollout_state.is_paused)
     }
 
+    /// Whether a user holds the deployment: it is paused, or its canaries wait for a promotion.
+    pub fn is_held(&self, id: &DeploymentId, apps: Apps<'_>) -> bool {
+        let is_waiting = |service: &Service| service.canaries() > 0 && service.canaries_are_ready();
+        self.get(id).is_some_and(|running| {
+            let mut open = running.open().filter_map(|id| apps.services.get(id));
+            running.rollout_state.is_paused || open.any(is_waiting)
+        })
+    }
+
     /// The deployment that locks an app.
     pub fn plan_locking(&self, app: &PathId) -> Option<&Arc<Deployment>> {
         Some(&self.locking(app)?.plan)

@@ -80,6 +80,7 @@ fn owner(name: &str, value: &[u8]) -> Result<Owner, DecodeError> {
         | keys::RECOVERY
         | keys::CERTIFICATE
         | keys::HOST_SERVICES => Some(Owner::NotExported),
+        keys::RELEASE | keys::RELEASE_TERMS => Some(Owner::NotExported),
         _ if name == RESCUED => Some(Owner::Scheduler),
         keys::BALANCER | keys::CALLBACKS | keys::REQUEST | keys::REVISION | keys::SETTINGS => {
             Some(Owner::NotExported)

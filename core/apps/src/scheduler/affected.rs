@@ -28,7 +28,7 @@ impl Services {
     /// # Errors
     /// If a change is invalid.
     pub fn affected(&self, intent: &Intent, now: Now) -> Result<Vec<Affected>, Error> {
-        let proposal = self.propose(&intent.changes, now)?;
+        let (proposal, _) = self.propose(intent, now)?;
         Ok(self.affected_by(&proposal, &self.cancelled_by(intent, &proposal)))
     }
 

@@ -1,11 +1,12 @@
 //! Takes the changes of an intent through the catalog and the machines, in the order that they
 //! need. They are checked completely before anything is changed.
 
+use super::releases::Pinning;
 use super::{Services, Turn};
 use crate::Hint;
 use crate::api::{
     AppChange, Change, Changed, DataFate, Deployment, DeploymentId, Error, Event, Force, Intent,
-    KillCause, Mode, Selection,
+    KillCause, Mode, Release, Selection,
 };
 use crate::catalog::{Draft, Proposal};
 use crate::definition::PathId;
@@ -29,6 +30,9 @@ pub(super) struct Prepared {
     pub cancelled: BTreeSet<DeploymentId>,
     /// See [`crate::Plan::blocked_by`].
     pub blocked_by: Option<Error>,
+    pub pinning: Pinning,
+    /// What the intent would release, without a number.
+    pub release: Option<Release>,
     rollout_state: RolloutState,
 }
 
@@ -40,7 +44,8 @@ impl Services {
         turn: &mut Turn<'_>,
     ) -> Result<Changed, Error> {
         let (mut changed, prepared) = self.prepare(intent, &Rights::all(), turn.now)?;
-        self.accept(&intent.changes, prepared, &mut changed, turn)?;
+        Self::check_accepted(&prepared, &changed)?;
+        self.accept(&intent.changes, prepared, &mut changed, turn);
         Ok(changed)
     }
 
@@ -53,7 +58,7 @@ impl Services {
         now: Now,
     ) -> Result<(Changed, Prepared), Error> {
         let changes = &intent.changes[..];
-        let mut proposal = self.propose(changes, now)?;
+        let (mut proposal, mut pinning) = self.propose(intent, now)?;
         let conflicts = self.deployments.conflicts(changes, &proposal);
         let cancelled = self.cancelled_by(intent, &proposal);
         if !author.is_admin() {
@@ -78,7 +83,17 @@ impl Services {
                 own.fate = DataFate::Deleted;
             }
         }
+        let release = self.draft_release(intent, &proposal, &pinning, now.wall);
+        if let Some(release) = &release {
+            changed.release = Some(self.plan_release(release, &changed));
+            // A release that waits is planned again, and must not count itself.
+            if self.image_source(intent)?.is_none_or(|one| !one.state.is_open()) {
+                self.check_fetching_limit()?;
+            }
+        }
         let hints = &mut changed.hints;
+        hints.extend(pinning.hints.drain(..).map(Hint::from));
+        hints.extend(self.rollback_hints(changes).into_iter().map(Hint::from));
         hints.extend(changed.data.hints().into_iter().map(Hint::from));
         hints.append(&mut proposal.hints);
         hints.extend(self.missing_secrets(&proposal).map(Hint::from));
@@ -91,6 +106,8 @@ impl Services {
             conflicts,
             cancelled,
             blocked_by: admitted.err(),
+            pinning,
+            release,
             rollout_state,
         };
         Ok((changed, prepared))
@@ -105,6 +122,7 @@ impl Services {
         let conflicts = self.deployments.conflicts(&intent.changes, proposal);
         let may_cancel = match intent.force {
             _ if self.deployments.undone_by(&intent.changes).is_some() => true,
+            _ if conflicts.iter().all(|id| self.replaces_release(intent, id)) => true,
             Force::Never => false,
             Force::ToStop => {
                 let mut plans = conflicts.iter().flat_map(|id| self.deployments.plan(id));
@@ -117,6 +135,13 @@ impl Services {
         } else {
             BTreeSet::new()
         }
+    }
+
+    /// Whether the intent is a newer release of the project whose deployment `id` is.
+    fn replaces_release(&self, intent: &Intent, id: &DeploymentId) -> bool {
+        let both = intent.release.as_ref().zip(self.releases.of_deployment(id));
+        both.is_some_and(|(order, release)| order.project == release.project)
+            && !self.deployments.is_held(id, self.apps_for_deployments())
     }
 
     /// See [`Force::ToStop`].
@@ -142,19 +167,21 @@ impl Services {
         plan.apps.len() == 1 || is_down
     }
 
-    /// Stores prepared changes and starts their deployment, unless they need a further order or are
-    /// blocked. `changed` gets the deployment's id.
+    /// Fails if prepared changes need a further order, or are blocked.
+    pub(super) fn check_accepted(prepared: &Prepared, changed: &Changed) -> Result<(), Error> {
+        changed.data.check()?;
+        prepared.blocked_by.clone().map_or(Ok(()), Err)
+    }
+
+    /// Stores changes that [`Self::check_accepted`] has passed, and starts their deployment.
+    /// `changed` gets the deployment's id.
     pub(super) fn accept(
         &mut self,
         changes: &[Change],
         prepared: Prepared,
         changed: &mut Changed,
         turn: &mut Turn<'_>,
-    ) -> Result<(), Error> {
-        changed.data.check()?;
-        if let Some(error) = prepared.blocked_by {
-            return Err(error);
-        }
+    ) -> Proposal {
         assert_eq!(prepared.conflicts, prepared.cancelled);
         let plan = &mut changed.deployment;
         self.commit(
@@ -164,10 +191,10 @@ impl Services {
             prepared.rollout_state,
             turn,
         );
-        Ok(())
+        prepared.proposal
     }
 
-    /// Applies accepted changes, and starts their deployment `plan`, which gets its id here.
+    /// Applies accepted changes, and starts their deployment `plan`, which gets an id if it has none.
     pub(super) fn commit(
         &mut self,
         changes: &[Change],
@@ -176,11 +203,16 @@ impl Services {
         rollout_state: RolloutState,
         turn: &mut Turn<'_>,
     ) {
-        let id = UpdateId::draw(&mut self.shared.rng).to_string();
-        Arc::make_mut(plan).id = DeploymentId::new(&id);
+        if plan.id.as_str().is_empty() {
+            Arc::make_mut(plan).id = self.draw_deployment_id();
+        }
         let plan = &*plan;
         let undone = self.deployments.undone_by(changes).map(|plan| plan.version);
-        for id in &self.deployments.conflicts(changes, proposal) {
+        let conflicts = self.deployments.conflicts(changes, proposal);
+        for id in &conflicts {
+            self.pass_release_on(id, changes, plan, turn);
+        }
+        for id in &conflicts {
             self.tell_deployments(
                 ToDeployments::Supersede {
                     id,
@@ -222,6 +254,10 @@ impl Services {
         }
     }
 
+    pub(super) fn draw_deployment_id(&mut self) -> DeploymentId {
+        DeploymentId::new(&UpdateId::draw(&mut self.shared.rng).to_string())
+    }
+
     /// Applies the side effects of an accepted change that need the previous catalog. They concern
     /// the volumes of removed apps, the tasks that a kill-and-scale request selects, the secrets of
     /// a rollback, and the events for changed groups.
@@ -244,6 +280,12 @@ impl Services {
                 | Change::DeleteGroup(id) => {
                     turn.emit(Event::GroupChanged(id.clone(), plan.version));
                 }
+                Change::RestoreRelease(project, number) => {
+                    let release = self.releases.get(project, *number);
+                    for group in release.iter().flat_map(|one| &one.groups) {
+                        turn.emit(Event::GroupChanged(group.id.clone(), plan.version));
+                    }
+                }
                 Change::Rollback(_) | Change::AutoRevert(_) => {
                     // Make the rollback's tasks receive the secret values that last worked.
                     self.roll_back_secrets(plan, turn);
@@ -261,23 +303,31 @@ impl Services {
 
     /// Validates changes, and computes their differences from the catalog without applying them.
     /// This is the first stage of every change to apps or groups.
-    pub(super) fn propose(&self, changes: &[Change], now: Now) -> Result<Proposal, Error> {
-        let proposal = self.propose_with(changes, now, &|_| ())?;
-        let renewals = self.renewals(changes, &proposal)?;
-        if renewals.is_empty() {
-            return Ok(proposal);
+    pub(super) fn propose(&self, intent: &Intent, now: Now) -> Result<(Proposal, Pinning), Error> {
+        let changes = &intent.changes[..];
+        let mut pinning = self.pin(intent)?;
+        let mut proposal = self.propose_with(changes, &pinning, now, &|_| ())?;
+        let is_adjusted = self.adjust_pins(intent, &proposal, &mut pinning)?;
+        let behind = self.members_behind(intent, &proposal);
+        let renewals = self.renewals(changes, &proposal, &behind)?;
+        if is_adjusted || !renewals.is_empty() {
+            proposal = self.propose_with(changes, &pinning, now, &|draft| {
+                for (id, renewal) in &renewals {
+                    draft.renew(id, *renewal);
+                }
+            })?;
         }
-        self.propose_with(changes, now, &|draft| {
-            for (id, renewal) in &renewals {
-                draft.renew(id, *renewal);
-            }
-        })
+        proposal.stale = behind;
+        (proposal.stale).retain(|id| self.deployments.plan_locking(id).is_none());
+        self.check_images(intent, &proposal, &pinning)?;
+        Ok((proposal, pinning))
     }
 
     /// Like [`Self::propose`], with the further changes that `extend` adds.
     pub(super) fn propose_with(
         &self,
         changes: &[Change],
+        pinning: &Pinning,
         now: Now,
         extend: &dyn Fn(&mut Draft<'_>),
     ) -> Result<Proposal, Error> {
@@ -292,10 +342,12 @@ impl Services {
             &granted,
             &unused,
         );
+        pinning.prepare(&mut draft);
         for (index, change) in changes.iter().enumerate() {
             draft.begin_change(index);
             self.draft_change(change, &index_path(index, changes.len()), &mut draft, now)?;
         }
+        pinning.finish(&mut draft);
         extend(&mut draft);
         let mut proposal = draft.propose()?;
         self.roles.check(&proposal)?;
@@ -309,7 +361,7 @@ impl Services {
             // Apps that it takes over from another deployment must still wait for their steps.
             let mut apps = proposal.apps.iter();
             proposal.follows_edges &=
-                apps.any(|app| self.deployments.unfinished_beside(&app.id).next().is_some());
+                apps.any(|app| self.deployments.unfinished_beside(&app.id, false).next().is_some());
         }
         Ok(proposal)
     }
@@ -342,7 +394,12 @@ impl Services {
             Change::DeleteGroup(id) => draft.delete_group(id)?,
             Change::Rollback(id) | Change::AutoRevert(id) => {
                 let apps = self.apps_for_deployments();
-                self.deployments.undo(change, id, draft, now, apps)?;
+                let is_automatic = matches!(change, Change::AutoRevert(_));
+                let targets = self.release_targets(id, is_automatic, now);
+                self.deployments.undo(change, id, targets, draft, now, apps)?;
+            }
+            Change::RestoreRelease(project, number) => {
+                self.draft_rollback(project, *number, draft)?;
             }
             Change::Attach { volumes, replace } => {
                 self.procedures.check_attach(volumes)?;

@@ -23,7 +23,7 @@ impl Services {
             apps: rewrite.apps.iter().map(replace).collect(),
             mode: Mode::Update,
         };
-        let proposal = self.propose_with(slice::from_ref(&change), now, &|draft| {
+        let proposal = self.propose_with(slice::from_ref(&change), &Default::default(), now, &|draft| {
             draft.convert_volumes(&rewrite.volumes, rewrite.removed.as_ref());
         })?;
         let apps = self.apps_for_deployments();

@@ -121,7 +121,7 @@ impl Services {
     pub(super) fn evaluate_rollout(&mut self, app: &PathId, turn: &mut Turn<'_>) {
         let verdict = self.with_service(app, turn, Service::evaluate_rollout);
         let cause = match verdict.flatten() {
-            None => return,
+            None => return self.return_to_newer_writer(app, turn),
             Some(Verdict::Promote) => return self.tell_deployments(Input::PromotionDue(app), turn),
             Some(Verdict::Bypass) => {
                 return self.tell_deployments(Input::OptionalAppDown(app), turn);
@@ -130,8 +130,11 @@ impl Services {
         };
         let ended = self.services[app].why_ended(turn.now);
         let state = ended.or_else(|| self.why_pending(turn.now, app));
-        let rollback =
-            self.with_deployments(turn, |machine, turn| machine.fail(app, &cause, state, turn));
+        let plan = self.deployments.plan_locking(app);
+        let targets = plan.and_then(|plan| self.release_targets(&plan.id, true, turn.now));
+        let rollback = self.with_deployments(turn, |machine, turn| {
+            machine.fail(app, &cause, state, targets, turn)
+        });
         if let Some(rollback) = rollback {
             let changed = self.change(&Intent::of(rollback, true), turn).ok();
             let plan = changed.as_ref().map(|changed| &*changed.deployment);

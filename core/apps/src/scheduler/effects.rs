@@ -136,7 +136,8 @@ impl Services {
                 continue;
             }
             let instances = after.map(|one| one.app.instances);
-            members.push((id, before.map(|one| one.version), instances, actions));
+            let pins = after.map(|one| &one.app.pins);
+            members.push((id, before.map(|one| one.version), instances, pins, actions));
         }
         // Scaling can have an effect without a new version.
         let rescaled = rescaled_app(intent).and_then(|id| self.catalog.app(id));

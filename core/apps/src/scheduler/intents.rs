@@ -4,7 +4,7 @@
 use super::changes::Prepared;
 use super::{Services, Turn};
 use crate::api::{
-    Answer, AppChange, Change, Command, Control, Effect, Error, Force, Intent, Plan, Receipt, Reply,
+    Answer, AppChange, Change, Changed, Command, Control, Effect, Error, Force, Intent, Plan, Receipt, Reply,
 };
 use crate::definition::PathId;
 use crate::deployments;
@@ -46,6 +46,7 @@ impl Services {
         now: Now,
     ) -> Result<(Plan, Option<Prepared>), Error> {
         check_shape(intent)?;
+        super::releases::check_shape(intent)?;
         if !rights.is_admin() {
             self.permit_named(intent, rights)?;
         }
@@ -88,22 +89,41 @@ impl Services {
             None => {}
         }
         if let (Some(changed), Some(prepared)) = (&mut plan.changed, prepared) {
-            self.accept(&intent.changes, prepared, changed, turn)?;
-            self.tell_volumes(ToVolumes::Authored(&changed.deployment, rights), turn);
-            if let Some(id) = rescaled_app(intent) {
-                self.touch_service(id, turn, Service::rescale);
-            }
-            // An unchanged result has the version of an earlier change, whose volumes must stay.
-            if intent.wipe && !changed.is_unchanged {
-                let wipe = volumes::Request::WipeRemoved(changed.deployment.version);
-                let wiped = self.ask_volumes(wipe, turn);
-                assert!(wiped.is_ok(), "the volumes of removed apps can be wiped");
+            Self::check_accepted(&prepared, changed)?;
+            self.supersede_fetching(&intent.changes, turn);
+            if intent.release.is_some() {
+                self.begin_release(intent, prepared, changed, rights, turn);
+            } else {
+                self.accept_as(intent, prepared, changed, rights, turn);
             }
         }
         if let Some(key) = key {
             self.receipts.insert(key, Receipt::of(&plan), turn.step);
         }
         Ok(Reply::Applied(Box::new(plan)))
+    }
+
+    /// Stores the changes of a user with these permissions, and starts their deployment.
+    pub(super) fn accept_as(
+        &mut self,
+        intent: &Intent,
+        prepared: Prepared,
+        changed: &mut Changed,
+        rights: &Rights,
+        turn: &mut Turn<'_>,
+    ) {
+        let proposal = self.accept(&intent.changes, prepared, changed, turn);
+        self.tell_volumes(ToVolumes::Authored(&changed.deployment, rights), turn);
+        self.forget_projects(&intent.changes, &proposal, rights, turn);
+        if let Some(id) = rescaled_app(intent) {
+            self.touch_service(id, turn, Service::rescale);
+        }
+        // An unchanged result has the version of an earlier change, whose volumes must stay.
+        if intent.wipe && !changed.is_unchanged {
+            let wipe = volumes::Request::WipeRemoved(changed.deployment.version);
+            let wiped = self.ask_volumes(wipe, turn);
+            assert!(wiped.is_ok(), "the volumes of removed apps can be wiped");
+        }
     }
 
     fn plan_command(
@@ -129,7 +149,9 @@ impl Services {
                 (effects, Some(id))
             }
             Command::Cancel(id) => {
-                self.deployments.check_cancel(id, apps)?;
+                if self.fetching_for(id).is_none() {
+                    self.deployments.check_cancel(id, apps)?;
+                }
                 (vec![Effect::Cancel(id.clone())], Some(id))
             }
             Command::ResetDelay(id) if self.stored_app(id).is_none() => {
@@ -156,7 +178,13 @@ impl Services {
             Command::Control(id, control) => {
                 self.ask_deployments(deployments::Request::Control(id, control), turn)
             }
-            Command::Cancel(id) => self.ask_deployments(deployments::Request::Cancel(id), turn),
+            Command::Cancel(id) => match self.fetching_for(&id).cloned() {
+                Some(release) => {
+                    self.cancel_fetching(&release, turn);
+                    Ok(())
+                }
+                None => self.ask_deployments(deployments::Request::Cancel(id), turn),
+            },
             Command::ResetDelay(id) if self.stored_app(&id).is_none() => Err(Error::NoApp(id)),
             Command::Setup(change) => self.apply_setup(&change, turn),
             Command::ResetDelay(id) => {
@@ -184,7 +212,8 @@ pub(super) fn rescaled_app(intent: &Intent) -> Option<&PathId> {
 fn check_shape(intent: &Intent) -> Result<(), Error> {
     let changes = &intent.changes;
     let is_removal = |one: &Change| matches!(one, Change::DeleteApp(_) | Change::DeleteGroup(_));
-    let message = if changes.is_empty() == intent.command.is_none() {
+    let has_changes = !changes.is_empty() || intent.release.is_some();
+    let message = if has_changes == intent.command.is_some() {
         "A request must have either changes or one command.".into()
     } else if changes.len() > Intent::CHANGES_MAX {
         let most = Intent::CHANGES_MAX;
@@ -210,6 +239,7 @@ fn check_combination(changes: &[Change]) -> Result<(), Error> {
             Change::ScaleGroup(..) | Change::DeleteGroup(_) => Vec::new(),
             // These switch off checks of the whole draft, or deploy all its apps at once.
             Change::RevertGroup(..)
+            | Change::RestoreRelease(..)
             | Change::Rollback(_)
             | Change::AutoRevert(_)
             | Change::KillAndScale(_)

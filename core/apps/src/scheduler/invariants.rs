@@ -37,9 +37,16 @@ pub(super) const INVARIANTS: &[Invariant<Services>] = &[
     },
     Invariant {
         id: "services.versions-are-kept",
-        why: "A version is stored for exactly as long as a list, a deployment or a task needs it.",
+        why: "A version is stored for exactly as long as a list, a release, a deployment or a task \
+              needs it.",
         cost: Cost::Linear,
         holds: versions_are_kept,
+    },
+    Invariant {
+        id: "services.releases-have-deployments",
+        why: "A release that has stored its change is open for exactly as long as its deployment.",
+        cost: Cost::Linear,
+        holds: releases_have_deployments,
     },
     Invariant {
         id: "services.counts-are-exact",
@@ -98,6 +105,17 @@ fn network_matches_tasks(state: &Services) -> Result<(), String> {
     state.routing.check_network(state.apps_for_routing())
 }
 
+fn releases_have_deployments(state: &Services) -> Result<(), String> {
+    for release in state.releases.open().filter(|_| !state.is_new_leader) {
+        let is_running = state.deployments.plan(&release.deployment).is_ok();
+        if is_running != release.version.is_some() {
+            let (project, number) = release.key();
+            return Err(format!("release {number} of {project} is {:?}", release.state));
+        }
+    }
+    Ok(())
+}
+
 fn numbers_are_unique(state: &Services) -> Result<(), String> {
     state.services.values().try_for_each(Service::check_numbers)
 }
@@ -149,6 +167,7 @@ fn versions_are_kept(state: &Services) -> Result<(), String> {
     let deployments = state.deployments.references();
     let others = deployments
         .chain(tasks)
+        .chain(state.releases.references())
         .chain(state.volumes.kept_references());
     for reference in state.catalog.references().chain(others) {
         *needed.entry(reference).or_default() += 1;

@@ -16,6 +16,7 @@ impl Services {
         let directory = format!("{:?}", self.shared.named.directory());
         parts.insert("the directory of named volumes".into(), directory);
         self.deployments.lasting_state(&mut parts);
+        self.releases.lasting_state(&mut parts);
         self.volumes.lasting_state(&mut parts);
         self.procedures.lasting_state(&mut parts);
         self.routing.lasting_state(&mut parts);

@@ -29,6 +29,7 @@ mod pods;
 mod procedures;
 mod read;
 mod recovery;
+mod releases;
 mod requests;
 mod roles;
 mod routing;
@@ -44,6 +45,7 @@ use crate::definition::PathId;
 use crate::deployments::{Deployments, Input as ToDeployments};
 use crate::keys::CALLBACKS;
 use crate::procedures::Procedures;
+use crate::releases::Releases;
 use crate::routing::{Input as ToRouting, Routing};
 use crate::service::{self, Service, Shared};
 use crate::volumes::{Input as ToVolumes, Volumes};
@@ -97,6 +99,7 @@ pub struct Services {
     /// Whether this leader has yet to finish its first step.
     is_new_leader: bool,
     receipts: RequestResults<Receipt>,
+    releases: Releases,
 }
 
 impl Serialize for Services {
@@ -133,6 +136,9 @@ impl Services {
     /// due timers, converges the apps that have changed, launches tasks on `offers`, starts
     /// restarts for changed secrets, and sends kills and other calls to the master.
     fn end_step(&mut self, offers: &[Arc<Offer>], turn: &mut Turn<'_>) {
+        if self.is_new_leader {
+            self.recover_releases(turn);
+        }
         self.recover_named(turn);
         for _ in 0..TIMERS_PER_STEP_MAX {
             if !self.fire_timer(turn) {
@@ -148,6 +154,7 @@ impl Services {
             self.converge(turn);
         }
         self.restart_for_secrets(turn);
+        self.advance_releases(turn);
         self.tell_routing(ToRouting::StepEnds, turn);
         self.update_framework(&mut turn.step.calls);
         self.shared.named.publish(turn.step);
@@ -367,6 +374,7 @@ impl Replicated for Services {
             }
         }
         let volumes = Volumes::restore(now, entries, &mut catalog.archive)?;
+        let releases = Releases::restore(entries, &mut catalog.archive)?;
         let procedures = Procedures::restore(now, entries)?;
         for (app, key, procedure) in procedures.holds() {
             if let Some(service) = services.get_mut(app) {
@@ -393,6 +401,7 @@ impl Replicated for Services {
             notices: BTreeMap::new(),
             is_new_leader: true,
             receipts: RequestResults::restore(entries)?,
+            releases,
         };
         all.restore_named(now, entries)?;
         Ok(all)
@@ -426,6 +435,7 @@ impl Replicated for Services {
     fn grows_state(request: &Request) -> bool {
         match request {
             Request::Apply { intent, .. } if intent.starts_procedure() => true,
+            Request::Apply { intent, .. } if intent.release.is_some() => true,
             Request::Apply { intent, .. } => intent.changes.iter().any(|change| {
                 matches!(
                     change,
@@ -474,6 +484,7 @@ impl Replicated for Services {
         let deadlines = [
             self.next_timer(),
             self.procedures.deadline(),
+            self.releases.deadline(),
             shared.pool.deadline(),
             shared.kills.deadline(),
         ];

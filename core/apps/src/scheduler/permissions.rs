@@ -76,6 +76,17 @@ impl Services {
         for change in &intent.changes {
             needed.extend(self.named_by_change(change, rights)?);
         }
+        if let Some(order) = &intent.release {
+            if intent.changes.is_empty() {
+                needed.push(Denial::Update(order.project.clone()));
+            }
+            // To take an image is to read it, which takes the permission to deploy it.
+            if let Some((source, _)) = &order.images_from
+                && *source != order.project
+            {
+                needed.push(self.denial_of_project(source));
+            }
+        }
         match &intent.command {
             // The plan of a change of volumes begins with its own check.
             None | Some(Command::Volumes(_)) => {}
@@ -106,6 +117,15 @@ impl Services {
             Change::ScaleGroup(id, _) | Change::RevertGroup(id, _) | Change::DeleteGroup(id) => {
                 vec![Denial::UpdateGroup(id.clone())]
             }
+            Change::RestoreRelease(project, number) => match self.releases.get(project, *number) {
+                Some(release) if !release.members.is_empty() => {
+                    let groups = release.groups.iter();
+                    let groups = groups.map(|group| Denial::UpdateGroup(group.id.clone()));
+                    let members = release.members.iter();
+                    groups.chain(members.map(|(id, _)| of_unnamed(rights, id))).collect()
+                }
+                _ => vec![self.denial_of_project(project)],
+            },
             Change::Rollback(id) | Change::AutoRevert(id) => {
                 self.named_by_deployment(id, rights)?
             }
@@ -118,11 +138,26 @@ impl Services {
         })
     }
 
+    fn denial_of_project(&self, project: &PathId) -> Denial {
+        if self.catalog.has_group(project) {
+            Denial::UpdateGroup(project.clone())
+        } else {
+            Denial::Update(project.clone())
+        }
+    }
+
     fn named_by_deployment(
         &self,
         id: &DeploymentId,
         rights: &Rights,
     ) -> Result<Vec<Denial>, Error> {
+        if let Some(release) = self.fetching_for(id) {
+            let mut needed = Vec::new();
+            for change in self.fetching_changes(release) {
+                needed.extend(self.named_by_change(&change, rights)?);
+            }
+            return Ok(needed);
+        }
         let plan = self.deployments.plan(id)?;
         let apps = plan.apps.iter();
         Ok(apps.map(|app| of_unnamed(rights, &app.id)).collect())

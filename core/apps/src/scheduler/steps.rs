@@ -2,7 +2,7 @@
 //! supersedes.
 
 use super::{Services, Turn};
-use crate::api::{AppChange, Change, Error, StepOutcome};
+use crate::api::{AppChange, Change, Error, Intent, StepOutcome};
 use crate::catalog::{Proposal, Renewal};
 use crate::definition::{Definition, PathId};
 use crate::service::Service;
@@ -28,13 +28,15 @@ impl Services {
         &self,
         changes: &[Change],
         proposal: &Proposal,
+        behind: &BTreeSet<PathId>,
     ) -> Result<BTreeMap<PathId, Renewal>, Error> {
         let mut renewals = BTreeMap::new();
         if self.deployments.undone_by(changes).is_some() {
             return Ok(renewals);
         }
         let steps = self.steps_to_run(changes, proposal);
-        let missing = self.missing_dependencies(changes, &steps, proposal);
+        let mut missing = self.missing_dependencies(changes, &steps, proposal);
+        missing.extend(behind.iter().cloned());
         renewals.extend(missing.iter().map(|id| (id.clone(), Renewal::default())));
         let mut superseded = BTreeSet::new();
         for id in proposal
@@ -51,7 +53,8 @@ impl Services {
                 continue;
             }
             let delays = self.deployments.stages_ahead(id);
-            for unfinished in self.deployments.unfinished_beside(id) {
+            let is_of_release = self.releases.of_deployment(&plan.id).is_some();
+            for unfinished in self.deployments.unfinished_beside(id, is_of_release) {
                 let id = &unfinished.app.id;
                 let is_step = self.definition_after(id, proposal).is_some_and(runs);
                 // A return to an earlier version ends the order, as a rollback does.
@@ -81,7 +84,7 @@ impl Services {
         Ok(renewals)
     }
 
-    fn definition_after<'a>(
+    pub(super) fn definition_after<'a>(
         &'a self,
         id: &PathId,
         proposal: &'a Proposal,
@@ -154,6 +157,37 @@ impl Services {
         missing
     }
 
+    /// The members of a release that do not run their stored definitions yet. Its deployment
+    /// includes them, so that it succeeds only when every app has the release's version.
+    pub(super) fn members_behind(&self, intent: &Intent, proposal: &Proposal) -> BTreeSet<PathId> {
+        let mut behind = BTreeSet::new();
+        if intent.release.is_none() {
+            return behind;
+        }
+        for id in self.release_members(&intent.changes) {
+            let Some(service) = self.services.get(id) else {
+                continue;
+            };
+            let is_behind = match self.deployments.plan_locking(id) {
+                // Without a difference, the release in progress is the same one.
+                Some(plan) => {
+                    let mut unfinished = self.deployments.unfinished_beside(id, true);
+                    self.releases.of_deployment(&plan.id).is_some()
+                        && !proposal.is_empty()
+                        && unfinished.any(|one| one.app.id == *id)
+                }
+                None => {
+                    let is_step = service.active().is_some_and(|one| one.app.is_step());
+                    service.has_outdated_tasks() && !is_step
+                }
+            };
+            if is_behind {
+                behind.insert(id.clone());
+            }
+        }
+        behind
+    }
+
     fn needs_another_run(&self, id: &PathId) -> bool {
         let run = self.services.get(id).and_then(Service::step_run);
         self.deployments.plan_locking(id).is_none()
@@ -171,6 +205,7 @@ fn is_revert(changes: &[Change], proposal: &Proposal, app: &PathId) -> bool {
     };
     match change {
         Change::RevertGroup(group, _) => group.contains(app),
+        Change::RestoreRelease(..) => true,
         Change::Apps { apps, .. } => {
             (apps.iter()).any(|(id, change)| id == app && matches!(change, AppChange::Revert(_)))
         }
@@ -179,7 +214,7 @@ fn is_revert(changes: &[Change], proposal: &Proposal, app: &PathId) -> bool {
 }
 
 /// The apps whose whole definitions are in the request.
-fn submitted(change: &Change) -> Vec<&PathId> {
+pub(super) fn submitted(change: &Change) -> Vec<&PathId> {
     match change {
         Change::Apps { apps, .. } => {
             let whole = apps
@@ -194,6 +229,10 @@ fn submitted(change: &Change) -> Vec<&PathId> {
 
 /// Warns that a return to an earlier version leaves the work of its steps in place.
 pub(super) fn hints(changes: &[Change], proposal: &Proposal) -> Vec<String> {
+    // The rollback of a project names the steps that have run.
+    if matches!(changes, [Change::RestoreRelease(..)]) {
+        return Vec::new();
+    }
     let is_rollback = matches!(changes, [Change::Rollback(_) | Change::AutoRevert(_)]);
     let mut steps = BTreeSet::new();
     for app in &proposal.apps {

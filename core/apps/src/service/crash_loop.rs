@@ -59,6 +59,11 @@ impl Service {
         })
     }
 
+    /// Whether the app's tasks have crashed several times in a row.
+    pub fn keeps_crashing(&self) -> bool {
+        self.crash_loop().is_some_and(|known| known.count >= CRASHES_MIN)
+    }
+
     /// For how much longer the app claims no capacity. It still uses ordinary offers.
     pub(super) fn claim_pause_left(&self, now: Now) -> Duration {
         let Some(known) = self.crash_loop() else {

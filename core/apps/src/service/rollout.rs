@@ -318,10 +318,14 @@ impl Service {
         active.is_some_and(|active| active.app.lifecycle.is_optional) && !has_new_secrets
     }
 
+    /// Whether an instance runs another version than the active one.
+    pub fn has_outdated_tasks(&self) -> bool {
+        self.tasks.count(|class| class.is_instance() && class.is_outdated) > 0
+    }
+
     /// Whether a rolling update still has old tasks to replace.
     pub fn is_replacing_tasks(&self) -> bool {
-        let is_old = |class: Class| class.is_instance() && class.is_outdated;
-        self.action() == Some(ActionKind::Restart) && self.tasks.count(is_old) > 0
+        self.action() == Some(ActionKind::Restart) && self.has_outdated_tasks()
     }
 
     /// Whether the active version has failed as a step, is crashing, or has an unhealthy task.

@@ -39,6 +39,7 @@ fn the_schema_only_grows() {
     tracer.trace::<tepui_workload::Conventions>(export::EARLIER_CONVENTIONS);
     tracer.trace::<tepui_workload::RequestResult<Receipt>>(keys::REQUEST);
     assert_eq!(keys::HOST_SERVICES, tepui_core::model::HostServices::KEY);
+    crate::releases::trace(&mut tracer);
     let schema = tracer.schema(Some(wire::VERSION));
     let text = schema.to_string();
     let constants = include_str!("../keys.rs").lines();

@@ -1,0 +1,111 @@
+//! What a release adds to a draft: digests, the volumes of images, and earlier definitions.
+
+use super::Draft;
+use super::draft::NO_PATH_PREFIX;
+use crate::api::GroupUpdate;
+use crate::definition::{App, Definition, Group, GroupVolume, PathId, UnreachableStrategy};
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use tepui_workload::Mount;
+
+/// What the scheduler adds to the definitions of apps.
+#[derive(Default)]
+pub(super) struct Additions {
+    pins: BTreeMap<PathId, BTreeMap<String, String>>,
+    /// The paths that get an [`App::image_volume`].
+    volumes: BTreeMap<PathId, Vec<String>>,
+}
+
+impl Group {
+    /// The update that restores this group, with empty lists of apps and pods.
+    pub(crate) fn outline(&self) -> GroupUpdate {
+        GroupUpdate {
+            id: self.id.clone(),
+            apps: Some(Vec::new()),
+            pods: Some(Vec::new()),
+            groups: Some(self.groups.iter().map(Group::outline).collect()),
+            dependencies: Some(self.dependencies.clone()),
+            enforce_role: None,
+            volumes: Some(self.volumes.clone()),
+        }
+    }
+}
+
+impl Draft<'_> {
+    /// Sets the digests of apps that the draft will get, and the paths that get volumes.
+    pub fn complete_with(
+        &mut self,
+        pins: BTreeMap<PathId, BTreeMap<String, String>>,
+        volumes: BTreeMap<PathId, Vec<String>>,
+    ) {
+        self.additions = Additions { pins, volumes };
+    }
+
+    /// Gives an app its digests and the volumes of its image. An image that keeps its name keeps
+    /// its digest by default, so that no change of another setting changes what runs.
+    pub(super) fn complete(&mut self, app: &mut App) {
+        let is_revert = self.reclaimed.contains_key(&app.id);
+        if let Some(pins) = self.additions.pins.remove(&app.id) {
+            app.pins = pins;
+        } else if !is_revert && let Some(before) = self.catalog.app(&app.id) {
+            app.pins.clone_from(&before.app.pins);
+        }
+        if !app.pins.is_empty() {
+            let uses = app.image_uses();
+            (app.pins).retain(|name, _| uses.iter().any(|used| used.name == *name));
+        }
+        for path in self.additions.volumes.remove(&app.id).unwrap_or_default() {
+            let (Some(id), Some(container)) = (app.image_volume(&path), &mut app.container) else {
+                continue;
+            };
+            container.mounts.push(Mount {
+                volume: id.shown(),
+                container_path: path,
+                ..Mount::default()
+            });
+            app.unreachable = UnreachableStrategy::Disabled;
+        }
+    }
+
+    /// Defines the volumes of images that the draft's apps mount, and that no group lists.
+    pub fn define_image_volumes(&mut self) {
+        let mut needed = Vec::new();
+        for wanted in self.apps.values().flatten() {
+            let app = &wanted.app;
+            let mounts = app.mounts().iter().filter(|one| app.is_image_volume(one));
+            needed.extend(mounts.filter_map(|one| PathId::of_volume_name(&one.volume)));
+        }
+        for id in needed {
+            if matches!(self.volumes.get(&id), Some(Some(_))) {
+                continue;
+            }
+            // A stored one stays as it is.
+            self.volumes.remove(&id);
+            if self.catalog.app(&id).is_none() {
+                self.put_volume(GroupVolume::default().to_app(id), NO_PATH_PREFIX);
+            }
+        }
+    }
+
+    /// Lets the tasks of an app keep running if it only gains digests.
+    pub fn pin_in_place(&mut self, id: &PathId) {
+        if let Some(Some(wanted)) = self.apps.get_mut(id) {
+            wanted.runs_pins = true;
+        }
+    }
+
+    /// Adds the definitions of a kept release. Its `groups` remove the apps that it lacks.
+    pub fn restore(&mut self, definitions: &[Arc<Definition>], groups: &[GroupUpdate]) {
+        self.keeps_roles = true;
+        self.is_revert = true;
+        for definition in definitions {
+            let app = self.prepare_revert(definition);
+            self.put(app, None, NO_PATH_PREFIX);
+        }
+        for group in groups {
+            self.put_group(group, NO_PATH_PREFIX);
+        }
+    }
+}

@@ -1,0 +1,259 @@
+//! The kept releases: rollbacks to them, their jobs, their removal, and queries.
+
+use super::{Services, Turn};
+use crate::HandoverState;
+use crate::api::{Change, Error, Release, ReleaseOrigin, ReleaseState};
+use crate::catalog::{Draft, Proposal};
+use crate::definition::{Definition, PathId, Version};
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use tepui_core::access::Rights;
+
+/// How many releases of a project are kept, unless [`crate::Config::versions_max`] is lower.
+const RELEASES_MAX: usize = 20;
+
+impl Services {
+    /// The projects at or below `path`, each with its kept releases, oldest first.
+    pub fn releases(&self, path: &PathId) -> impl Iterator<Item = (&PathId, &[Arc<Release>])> {
+        let all = self.releases.within(path);
+        all.map(|(project, list)| (project, &list[..]))
+    }
+
+    /// One kept release.
+    ///
+    /// # Errors
+    /// If the project has no such release.
+    pub fn release(&self, project: &PathId, number: u32) -> Result<&Arc<Release>, Error> {
+        let found = self.releases.get(project, number);
+        found.ok_or_else(|| Error::NoRelease(project.clone(), number))
+    }
+
+    /// The definitions of a release's apps and pods.
+    #[must_use]
+    pub fn definitions_of(&self, release: &Release) -> Vec<Arc<Definition>> {
+        let members = release.members.iter();
+        Vec::from_iter(members.filter_map(|(id, version)| self.catalog.archive.get(id, *version)))
+    }
+
+    /// The release whose definitions a project is meant to run: the newest one that was stored, and
+    /// not rolled back.
+    #[must_use]
+    pub fn current_release(&self, project: &PathId) -> Option<&Arc<Release>> {
+        let is_undone = |state| matches!(state, ReleaseState::RollingBack | ReleaseState::RolledBack);
+        let stands = |one: &&Arc<Release>| match one.state {
+            ReleaseState::Superseded | ReleaseState::Failed => {
+                one.version.is_some() && self.changed_since(one).is_empty()
+            }
+            state => one.version.is_some() && !is_undone(state),
+        };
+        self.releases.of(project).iter().rev().find(stands)
+    }
+
+    /// The apps of a release that have other definitions now, apart from their numbers of
+    /// instances, or that were removed.
+    #[must_use]
+    pub fn changed_since(&self, release: &Release) -> Vec<PathId> {
+        let is_same = |(id, version): &&(PathId, Version)| {
+            let current = self.catalog.app(id);
+            current.is_some_and(|one| one.version == *version)
+                || (current.zip(self.catalog.archive.get(id, *version)))
+                    .is_some_and(|(current, own)| own.app.differs_only_in_instances(&current.app))
+        };
+        let changed = release.members.iter().filter(|member| !is_same(member));
+        changed.map(|(id, _)| id.clone()).collect()
+    }
+
+    /// The release to which a project returns by default: the last good one before the current
+    /// one. Repeated rollbacks go further back, and not forth again.
+    #[must_use]
+    pub fn rollback_target(&self, project: &PathId) -> Option<&Arc<Release>> {
+        let current = self.current_release(project)?;
+        let original = |release: &Release| {
+            let mut number = release.number;
+            while let Some(one) = self.releases.get(project, number)
+                && let ReleaseOrigin::Rollback(earlier) = one.origin
+            {
+                number = earlier;
+            }
+            number
+        };
+        let limit = original(current);
+        self.releases.of(project).iter().rev().find(|one| {
+            one.state == ReleaseState::Succeeded
+                && original(one) < limit
+                && one.overlaps(current)
+                && (!self.changed_since(one).is_empty()
+                    || one.members.len() != current.members.len()
+                    || (&one.jobs, &one.groups) != (&current.jobs, &current.groups))
+        })
+    }
+
+    /// Adds the definitions of a kept release to `draft`.
+    pub(in crate::scheduler) fn draft_rollback(
+        &self,
+        project: &PathId,
+        number: u32,
+        draft: &mut Draft<'_>,
+    ) -> Result<(), Error> {
+        let release = self.release(project, number)?;
+        let definitions = self.definitions_of(release);
+        if release.version.is_none() || definitions.len() < release.members.len() {
+            let message = format!(
+                "Release {number} of {project} has no definitions, because it never began. Choose \
+                 another one from `tepui releases {project}`."
+            );
+            return Err(Error::invalid("/", message));
+        }
+        draft.restore(&definitions, &release.groups);
+        Ok(())
+    }
+
+    /// Those of `steps` that were launched for a change at or after `version`.
+    pub(super) fn steps_since<'a>(
+        &'a self,
+        steps: impl IntoIterator<Item = &'a PathId>,
+        version: Version,
+    ) -> impl Iterator<Item = &'a PathId> {
+        steps.into_iter().filter(move |id| {
+            let run = self.services.get(*id).and_then(|one| one.step_run());
+            run.is_some_and(|run| run.order >= version)
+        })
+    }
+
+    /// Names the steps that have run since the release that `changes` roll back to.
+    pub(in crate::scheduler) fn rollback_hints(&self, changes: &[Change]) -> Vec<String> {
+        let Some(target) = self.restored_by(changes) else {
+            return Vec::new();
+        };
+        let all = self.releases.of(&target.project).iter();
+        let later = all.filter(|one| one.number >= target.number && one.overlaps(target));
+        let members = BTreeSet::from_iter(later.flat_map(|one| &one.members).map(|(id, _)| id));
+        let mut since = target.version.unwrap_or_default();
+        since.0.0 += 1;
+        let number = target.number;
+        let hint = |id: &PathId| {
+            let repeat = match target.member(id) {
+                Some(_) => format!(" `tepui restart {id}` then runs that release's version of it."),
+                None => String::new(),
+            };
+            format!(
+                "{id}: this step has run since release {number}, and a rollback does not undo its \
+                 work.{repeat}"
+            )
+        };
+        self.steps_since(members, since).take(10).map(hint).collect()
+    }
+
+    /// Passes the jobs of a release that has succeeded to their scheduler.
+    pub(super) fn hand_jobs_over(&mut self, release: &Release, turn: &mut Turn<'_>) {
+        if self.has_handover(release) {
+            let terms = self.releases.terms(&release.key());
+            let author = release.author.as_deref();
+            let Release {
+                project,
+                number,
+                jobs,
+                ..
+            } = release;
+            (self.handover).publish(project, *number, jobs, author, &terms.rights, turn.step);
+        }
+    }
+
+    /// Whether the release has jobs, or may remove those of an earlier one.
+    fn has_handover(&self, release: &Release) -> bool {
+        let all = self.releases.of(&release.project).iter();
+        let mut relevant = all.filter(|one| one.number <= release.number && one.overlaps(release));
+        relevant.any(|one| !one.jobs.is_empty())
+    }
+
+    /// Whether the job scheduler has the jobs of a release. `None` if there is nothing to pass on.
+    #[must_use]
+    pub fn state_of_jobs(&self, release: &Release) -> Option<HandoverState> {
+        let is_published = release.state == ReleaseState::Succeeded && self.has_handover(release);
+        is_published.then(|| self.handover.state(&release.project, release.number))
+    }
+
+    pub(super) fn are_jobs_refused(&self, release: &Release) -> bool {
+        matches!(self.state_of_jobs(release), Some(HandoverState::Refused(_)))
+    }
+
+    /// Drops the oldest releases of a project that has too many, and those of its team while their
+    /// images need too much space. The current and the last good release always stay.
+    pub(super) fn trim_releases(&mut self, project: &PathId, turn: &mut Turn<'_>) {
+        let most = RELEASES_MAX.min(self.shared.config.versions_max);
+        while self.releases.of(project).len() > most
+            && let Some(oldest) = self.oldest_spare(project).cloned()
+        {
+            self.drop_release(&oldest, turn);
+        }
+        let top = project.parts().next().and_then(|top| PathId::parse(top).ok());
+        let Some(top) = top else { return };
+        while self.exceeds_image_space(project) {
+            let projects = self.releases.within(&top);
+            let spares = projects.filter_map(|(project, _)| self.oldest_spare(project));
+            let Some(oldest) = spares.min_by_key(|one| one.at).cloned() else {
+                return;
+            };
+            self.drop_release(&oldest, turn);
+        }
+    }
+
+    fn oldest_spare(&self, project: &PathId) -> Option<&Arc<Release>> {
+        let all = self.releases.of(project);
+        let last_good = all.iter().rfind(|one| one.state == ReleaseState::Succeeded);
+        let needed = [last_good, self.current_release(project), all.last()];
+        let needed = needed.map(|release| release.map(|one| one.number));
+        let open = Vec::from_iter(all.iter().filter(|one| one.state.is_open()));
+        all.iter().find(|one| {
+            let is_restored = |open: &&Arc<Release>| open.origin == ReleaseOrigin::Rollback(one.number);
+            !one.state.is_open() && !needed.contains(&Some(one.number)) && !open.iter().any(is_restored)
+        })
+    }
+
+    fn drop_release(&mut self, release: &Release, turn: &mut Turn<'_>) {
+        (self.releases).remove(release, &mut self.catalog.archive, turn.step);
+        self.images.collect_soon(turn.now);
+    }
+
+    /// Removes the releases and the jobs of the projects that a user's removal has left without
+    /// apps.
+    pub(in crate::scheduler) fn forget_projects(
+        &mut self,
+        changes: &[Change],
+        proposal: &Proposal,
+        rights: &Rights,
+        turn: &mut Turn<'_>,
+    ) {
+        let mut candidates = BTreeSet::new();
+        let mut destroyed = BTreeSet::new();
+        for change in changes {
+            if let Change::DeleteGroup(id) = change {
+                destroyed.extend(self.releases.within(id).map(|(own, _)| own.clone()));
+            }
+        }
+        let removed = proposal.apps.iter().filter(|app| app.after.is_none());
+        for app in removed {
+            candidates.extend(core::iter::successors(Some(app.id.clone()), PathId::parent));
+        }
+        for project in &candidates | &destroyed {
+            let all = self.releases.of(&project).to_vec();
+            let is_alive = |one: &Arc<Release>| {
+                // Whoever waits for a release must still learn its outcome.
+                one.state.is_open()
+                    || !one.jobs.is_empty()
+                    || one.members.iter().any(|(id, _)| self.catalog.app(id).is_some())
+            };
+            if destroyed.contains(&project) {
+                self.handover.remove_project(&project, rights, turn.step);
+            } else if all.iter().any(is_alive) {
+                continue;
+            }
+            for release in all {
+                self.drop_release(&release, turn);
+            }
+        }
+    }
+}
