@@ -51,6 +51,10 @@ pub const DELETION: &str = "deletion:";
 pub const DEPLOYMENT: &str = "deployment:";
 /// The key prefix for the owner of a published domain or TCP port.
 pub const DOMAIN: &str = "domain:";
+/// The key prefix for the jobs of a project that the masters pass on to their job scheduler.
+pub const HANDOVER: &str = "handover:";
+/// The key prefix for the state of the latest handover of a project's jobs.
+pub const HANDOVER_STATE: &str = "handover-state:";
 /// The key of the entry that the masters pass on to agents.
 pub const HOST_SERVICES: &str = "host-services";
 /// The key of the entry that stores the settings of the cluster network, if it is enabled.

@@ -56,6 +56,7 @@ pub mod export;
 mod keys;
 pub mod placement;
 mod procedures;
+mod released_jobs;
 mod routing;
 mod scheduler;
 mod service;
@@ -68,6 +69,7 @@ pub use agent_jobs::{
 pub use api::*;
 pub use config::{Config, Reclaim, VolumeLimits};
 pub use definition::*;
+pub use released_jobs::{HandoverState, InvalidJobs, JobDifference, ReleasedJobs};
 pub use routing::{InvalidPortList, NETWORK_POLLING, PortList};
 pub use scheduler::Services;
 pub use service::SCRATCH_MARK;

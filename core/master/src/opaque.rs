@@ -12,6 +12,7 @@ use alloc::sync::Arc;
 use core::fmt;
 use core::ops::Deref;
 use serde::{Deserialize, Serialize};
+use tepui_core::message::handover::{Adoption, JobHandover};
 use tepui_core::message::replicated::Transaction;
 use tepui_core::model::VolumeDirectory;
 use tepui_core::wire::{self, Format};
@@ -59,6 +60,12 @@ pub trait Opaque: Sync {
     /// Decodes the app scheduler's entry with the named volumes.
     fn volume_directory(&self, value: &[u8]) -> Result<VolumeDirectory, OpaqueError>;
 
+    /// Decodes an entry of the app scheduler with the jobs of a release.
+    fn job_handover(&self, value: &[u8]) -> Result<JobHandover, OpaqueError>;
+
+    /// Decodes a job scheduler's entry with the result for such jobs.
+    fn adoption(&self, value: &[u8]) -> Result<Adoption, OpaqueError>;
+
     /// The digest of the log after `action`, given the digest before it.
     fn digest(&self, before: u64, action: &Action) -> u64;
 }
@@ -94,6 +101,14 @@ impl Opaque for Direct {
     }
 
     fn volume_directory(&self, value: &[u8]) -> Result<VolumeDirectory, OpaqueError> {
+        wire::decode(value).map_err(|error| OpaqueError::new(&error))
+    }
+
+    fn job_handover(&self, value: &[u8]) -> Result<JobHandover, OpaqueError> {
+        wire::decode(value).map_err(|error| OpaqueError::new(&error))
+    }
+
+    fn adoption(&self, value: &[u8]) -> Result<Adoption, OpaqueError> {
         wire::decode(value).map_err(|error| OpaqueError::new(&error))
     }
 

@@ -84,8 +84,10 @@ impl Serving {
         fx: &mut Outbox<leading::Effect>,
     ) {
         self.leading.follow_access(registry);
-        if self.leading.follow_volumes(registry) {
-            self.elections.on_volumes_changed(&self.leading, fx);
+        let has_new_volumes = self.leading.follow_volumes(registry);
+        // Read both before anything is sent, because the jobs of a release may mount its volumes.
+        if self.leading.handovers.follow(registry) || has_new_volumes {
+            self.elections.on_published(&self.leading, fx);
         }
         let Some(input) = self.procedures.intercept(now, input, fx) else {
             return;

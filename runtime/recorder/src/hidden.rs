@@ -88,6 +88,7 @@ pub fn of_field(owner: &str, field: &str) -> Hidden {
         | (b"email", b"Acme")
         // These error messages may quote an app's or job's definition.
         | (b"message", b"Problem")
+        | (b"refusal", b"Adoption" | b"RefuseHandover")
         | (b"why", b"Invalid") => Hidden::Texts,
         (b"message" | b"why" | b"cause" | b"failure" | b"last_failure_cause", _) => Hidden::Quotes,
         // The notes and the result of a procedure repeat why it has waited.
@@ -153,10 +154,10 @@ pub fn is_read_by_scheduler(key: &str) -> bool {
 /// Whether the strings in the single unnamed field of a variant are hidden.
 #[inline]
 pub fn is_variant_hidden(owner: &str, variant: &str) -> bool {
-    // These variants contain the URL of a callback.
+    // These variants contain the URL of a callback, or may quote the definition of a job.
     matches!(
         (variant.as_bytes(), owner.as_bytes()),
-        (b"Subscribe" | b"Unsubscribe", b"Request")
+        (b"Subscribe" | b"Unsubscribe", b"Request") | (b"Refused", b"HandoverState")
     )
 }
 

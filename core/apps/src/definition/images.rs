@@ -4,7 +4,6 @@ use super::App;
 use crate::api::{ImageId, ImageUse};
 use alloc::collections::BTreeSet;
 use alloc::string::String;
-use tepui_core::access::ImageName;
 use tepui_workload::{Container, ContainerKind};
 
 /// With the value `missing`, a release keeps the digest that the app's tag already has.
@@ -64,14 +63,8 @@ impl App {
     /// The container with which a task starts.
     pub(crate) fn pinned_container(&self) -> Option<Container> {
         let mut container = self.container.clone()?;
-        if let Some(name) = &mut container.image
-            && let Some(digest) = self.pins.get(name)
-        {
-            if ImageName::of(name).digest.is_none() {
-                name.push('@');
-                name.push_str(digest);
-            }
-            container.force_pull = false;
+        if let Some(digest) = self.image().and_then(|name| self.pins.get(name)) {
+            container.pin(digest);
         }
         Some(container)
     }

@@ -72,6 +72,8 @@ fn owner(name: &str, value: &[u8]) -> Result<Owner, DecodeError> {
             PathId::parse(zone.as_str()).ok().map(Owner::Group)
         }
         keys::MOVES
+        | keys::HANDOVER
+        | keys::HANDOVER_STATE
         | keys::ACME
         | keys::ACME_DIRECTORY
         | keys::BACKUP

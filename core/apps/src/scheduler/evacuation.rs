@@ -40,6 +40,7 @@ impl Services {
         let turn = &mut Turn { now, step };
         self.begin_turn(turn);
         self.shared.named.set_report(directives.mounts.as_ref());
+        self.handover.on_adoptions(&directives.adoptions, turn.step);
         let followed = self.shared.evacuations.open().iter();
         let has_changed = !followed
             .map(|open| &open.directive)

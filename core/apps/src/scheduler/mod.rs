@@ -44,6 +44,7 @@ use crate::definition::PathId;
 use crate::deployments::{Deployments, Input as ToDeployments};
 use crate::keys::CALLBACKS;
 use crate::procedures::Procedures;
+use crate::released_jobs::Handover;
 use crate::routing::{Input as ToRouting, Routing};
 use crate::service::{self, Service, Shared};
 use crate::volumes::{Input as ToVolumes, Volumes};
@@ -80,6 +81,7 @@ pub struct Services {
     volumes: Volumes,
     procedures: Procedures,
     routing: Routing,
+    handover: Handover,
     catalog: Catalog,
     /// One for each app and named volume in the catalog, and for each removed app that still
     /// has tasks.
@@ -383,6 +385,7 @@ impl Replicated for Services {
             volumes,
             procedures,
             routing,
+            handover: Handover::restore(now, entries)?,
             catalog,
             services,
             shared,

@@ -30,6 +30,11 @@ pub enum Request {
     /// Stores the flags of the leader of `term`, so that the masters can export them. The driver
     /// sends this to each new leader.
     StoreSettings { term: u64, size: DefaultSize },
+    /// Adopts [`crate::Jobs::next_handover`] as a whole, with its author's permissions. The driver
+    /// has read one post from each of its jobs, in their order.
+    Adopt { id: u64, posts: Vec<Post> },
+    /// Stores why a handover cannot be adopted.
+    RefuseHandover { id: u64, refusal: String },
 }
 
 /// An intent, with the conditions that the scheduler checks in the step that applies it.
@@ -304,4 +309,6 @@ pub enum Output {
     OlderZoneRules { stored: String, jobs: usize },
     /// An event of the queue of submitted work.
     Queue(tepui_queue::Output),
+    /// The jobs of a release wait for the driver: see [`crate::Jobs::next_handover`].
+    Handovers,
 }

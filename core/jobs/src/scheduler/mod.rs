@@ -19,6 +19,7 @@ mod leftovers;
 mod plans;
 mod queue;
 mod reads;
+mod releases;
 mod requests;
 mod rights;
 mod spec;
@@ -42,6 +43,7 @@ use edit::{Edit, EditContext, ParentResult};
 use graph::Children;
 use leftovers::Leftovers;
 use queue::Queue;
+use releases::Releases;
 use serde::{Deserialize, Serialize};
 use tasks::Tasks;
 use tepui_core::ids::{AgentId, FrameworkId, TaskId};
@@ -95,6 +97,7 @@ pub struct Jobs {
     /// The revision of the latest definition.
     revision: Revision,
     request_results: RequestResults<Done>,
+    releases: Releases,
 }
 
 impl tepui_core::scheduler::replicated::Recordable for Jobs {}
@@ -134,6 +137,7 @@ impl Replicated for Jobs {
             restored_at: None,
             revision: Revision { term, number: 0 },
             request_results: RequestResults::restore(entries)?,
+            releases: Releases::restore(entries)?,
         };
         jobs.load(entries)?;
         Ok(jobs)
@@ -192,6 +196,7 @@ impl Replicated for Jobs {
     }
 
     fn on_directives(&mut self, now: Now, directives: &Directives, step: &mut Step) {
+        self.releases.on_handovers(&directives.handovers, step);
         let volumes = KnownVolumes(directives.volumes.clone());
         if volumes == *self.queue.volumes() {
             return;
@@ -209,6 +214,13 @@ impl Replicated for Jobs {
         self.now = now;
         let secrets = match request {
             Request::Apply(apply) => return self.apply(now, apply, step),
+            Request::Adopt { id, posts } => {
+                return self.adopt(id, posts, step).map(|()| Done::Recorded);
+            }
+            Request::RefuseHandover { id, refusal } => {
+                self.releases.finish(id, Some(refusal), step);
+                None
+            }
             Request::Secrets(versions) => Some(versions),
             Request::ChangedSecrets(changes) => Some(self.queue.secrets.updated(&changes)),
             Request::StoreSettings { term, size } => {
@@ -225,13 +237,14 @@ impl Replicated for Jobs {
     }
 
     fn grows_state(request: &Request) -> bool {
-        let Request::Apply(apply) = request else {
-            return false;
-        };
-        matches!(
-            apply.intent,
-            Intent::Post(_) | Intent::Queue(tepui_queue::Request::Submit(_))
-        )
+        match request {
+            Request::Apply(apply) => matches!(
+                apply.intent,
+                Intent::Post(_) | Intent::Queue(tepui_queue::Request::Submit(_))
+            ),
+            Request::Adopt { posts, .. } => !posts.is_empty(),
+            _ => false,
+        }
     }
 
     fn on_tick(&mut self, now: Now, step: &mut Step) {

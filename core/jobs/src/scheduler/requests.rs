@@ -301,6 +301,7 @@ impl Jobs {
             return;
         };
         storage::delete_job(&status, step);
+        self.releases.set_owner(name, None, step);
         self.history_bytes -= storage::cost_of_history(&status);
         step.emit(Output::Deleted(Arc::clone(&status.job)));
         self.children.unlink(&status.job);

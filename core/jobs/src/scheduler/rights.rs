@@ -12,7 +12,7 @@ use alloc::vec::Vec;
 use tepui_core::access::{Action, Object, Verb, one_off};
 use tepui_network::{JOIN_NAME, Join, Zone};
 use tepui_queue::{Request, Submission};
-use tepui_workload::{Mount, Network};
+use tepui_workload::{KnownVolumes, Mount, Network};
 
 impl Requester {
     pub(super) fn sees(&self, job: &str) -> bool {
@@ -54,6 +54,50 @@ impl Requester {
         }
         Ok(())
     }
+
+    /// Checks the permissions to post `job` without a scheduler, except those that
+    /// [`Jobs::authorize`] leaves to the driver.
+    ///
+    /// # Errors
+    /// The first permission that is missing.
+    pub fn may_define(&self, job: &Job) -> Result<(), Denied> {
+        self.require_definition(job, &KnownVolumes(None))
+    }
+
+    fn require_definition(&self, job: &Job, volumes: &KnownVolumes) -> Result<(), Denied> {
+        let name = job.name.as_str();
+        self.require_update(name)?;
+        // A child's runs reveal when its parents succeeded.
+        let mut parents = job.trigger.parents().map(JobName::as_str);
+        if let Some(hidden) = parents.find(|parent| !self.sees(parent)) {
+            return Err(Denied::View(hidden.into()));
+        }
+        if let Some(group) = &job.network_group {
+            self.require_group(name, group)?;
+        }
+        self.require_mounts(name, job.mounts(), volumes)
+    }
+
+    /// The requester must already have the permission to change `job`. For a one-off command, that
+    /// is the permission on its app.
+    fn require_mounts(
+        &self,
+        job: &str,
+        mounts: &[Mount],
+        volumes: &KnownVolumes,
+    ) -> Result<(), Denied> {
+        let app = one_off::app_of(job);
+        for mount in mounts {
+            let is_of_app = |app: &str| volumes.is_mounted_by(app, mount);
+            if !self.rights.may_mount(&mount.volume) && !app.as_deref().is_some_and(is_of_app) {
+                return Err(Denied::Mount {
+                    job: job.into(),
+                    volume: mount.volume.clone(),
+                });
+            }
+        }
+        Ok(())
+    }
 }
 
 impl Jobs {
@@ -83,7 +127,7 @@ impl Jobs {
             Intent::Queue(request) => self.authorize_queue(request, requester)?,
         }
         for job in self.launched_by(intent) {
-            self.authorize_definition(job, requester)?;
+            requester.require_definition(job, self.volumes())?;
         }
         Ok(())
     }
@@ -102,42 +146,6 @@ impl Jobs {
             }
             _ => Vec::new(),
         }
-    }
-
-    fn authorize_definition(&self, job: &Job, requester: &Requester) -> Result<(), Denied> {
-        let name = job.name.as_str();
-        requester.require_update(name)?;
-        // A child's runs reveal when its parents succeeded.
-        let mut parents = job.trigger.parents().map(JobName::as_str);
-        if let Some(hidden) = parents.find(|parent| !requester.sees(parent)) {
-            return Err(Denied::View(hidden.into()));
-        }
-        if let Some(group) = &job.network_group {
-            requester.require_group(name, group)?;
-        }
-        self.authorize_mounts(name, job.mounts(), requester)
-    }
-
-    /// The requester must already have the permission to change `job`. For a one-off command, that
-    /// is the permission on its app.
-    fn authorize_mounts(
-        &self,
-        job: &str,
-        mounts: &[Mount],
-        requester: &Requester,
-    ) -> Result<(), Denied> {
-        let app = one_off::app_of(job);
-        for mount in mounts {
-            let is_of_app = |app: &str| self.volumes().is_mounted_by(app, mount);
-            if !requester.rights.may_mount(&mount.volume) && !app.as_deref().is_some_and(is_of_app)
-            {
-                return Err(Denied::Mount {
-                    job: job.into(),
-                    volume: mount.volume.clone(),
-                });
-            }
-        }
-        Ok(())
     }
 
     fn authorize_delete(&self, name: &JobName, requester: &Requester) -> Result<(), Denied> {
@@ -184,6 +192,6 @@ impl Jobs {
                 requester.require_group(name, &join.group)?;
             }
         }
-        self.authorize_mounts(name, spec.mounts(), requester)
+        requester.require_mounts(name, spec.mounts(), self.volumes())
     }
 }

@@ -11,6 +11,8 @@
 //! | `rescued` | when the masters were last restored from a backup; the restore writes it |
 //! | `earlier-conventions` | [`crate::Config::earlier_conventions`], if there were such jobs |
 //! | `request:NUMBER` | the key and the answer of a recent request |
+//! | `owner/NAME` | the project whose release has defined the job |
+//! | `adoption/ID` | the result of a recent handover of a release's jobs, which the master reads |
 //! | `queue/...` | the entries of the [queue](tepui_queue) of submitted work |
 //!
 //! Names and task ids contain no `/`.
@@ -112,7 +114,7 @@ fn record_key(name: &JobName, number: u64) -> String {
     format!("result/{name}/{digits}{number}")
 }
 
-fn malformed(why: &impl ToString) -> DecodeError {
+pub(super) fn malformed(why: &impl ToString) -> DecodeError {
     DecodeError::Malformed {
         expected: "state of jobs",
         why: why.to_string(),

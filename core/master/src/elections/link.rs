@@ -46,8 +46,8 @@ impl Link {
     }
 
     /// Sends the scheduler `name` the directory of named volumes, or the report about them if it is
-    /// their publisher, unless it has that already.
-    fn share_volumes(&mut self, name: &str, leading: &Leading, fx: &mut Outbox<Effect>) {
+    /// their publisher, and its handovers or their results, unless it has all that already.
+    fn share_published(&mut self, name: &str, leading: &Leading, fx: &mut Outbox<Effect>) {
         let Some(rights) = &self.rights else { return };
         let mut volumes = None;
         let mut mounts = None;
@@ -58,9 +58,15 @@ impl Link {
             Some(published) => volumes = Some(published.visible_to(rights)),
             None => {}
         }
-        if self.directives.volumes != volumes || self.directives.mounts != mounts {
-            self.directives.volumes = volumes;
-            self.directives.mounts = mounts;
+        let directives = Directives {
+            evacuations: self.directives.evacuations.clone(),
+            volumes,
+            mounts,
+            handovers: leading.handovers.waiting_for(name),
+            adoptions: leading.handovers.results_for(name),
+        };
+        if self.directives != directives {
+            self.directives = directives;
             self.send(fx);
         }
     }
@@ -88,10 +94,10 @@ impl Elections {
         }
     }
 
-    pub(crate) fn on_volumes_changed(&mut self, leading: &Leading, fx: &mut Outbox<Effect>) {
+    pub(crate) fn on_published(&mut self, leading: &Leading, fx: &mut Outbox<Effect>) {
         for (name, election) in &mut self.by_name {
             if let Some(link) = &mut election.link {
-                link.share_volumes(name, leading, fx);
+                link.share_published(name, leading, fx);
             }
         }
     }
@@ -119,7 +125,7 @@ impl Elections {
                 link.rights = Some(subscriber.map_or_else(all, |own| Arc::clone(&own.rights)));
             }
             if is_new || link.directives.mounts.is_some() {
-                link.share_volumes(name, leading, fx);
+                link.share_published(name, leading, fx);
             }
         }
     }

@@ -28,6 +28,7 @@ mod allocation;
 mod claims;
 mod effect;
 mod frameworks;
+mod handovers;
 mod input;
 mod invariants;
 mod maintenance;
@@ -164,6 +165,8 @@ pub struct Leading {
     /// The version of the registry that `volumes` was last compared with.
     #[serde(default)]
     volumes_read_at: Option<u64>,
+    #[serde(default)]
+    pub(crate) handovers: handovers::Handovers,
 }
 
 /// The beginning of all ids that this leader creates. No other leader creates such ids, in this
@@ -238,6 +241,7 @@ impl Leading {
             claims: Claims::default(),
             volumes: None,
             volumes_read_at: None,
+            handovers: handovers::Handovers::default(),
         }
     }
 

@@ -4,6 +4,7 @@
 //! differs from it. A new term begins with the defaults. To pass on more, append a field to
 //! [`Directives`] or [`SchedulerReport`].
 
+use super::handover::{Adoption, JobHandover};
 use crate::ids::{AgentId, TaskId};
 use crate::model::{MountReport, VolumeDirectory};
 use crate::procedure::{ProcedureId, RUNNING_MAX};
@@ -35,6 +36,12 @@ pub struct Directives {
     /// master enforces its directory.
     #[serde(default)]
     pub mounts: Option<Arc<MountReport>>,
+    /// For a job scheduler: the oldest handovers for which it has stored no adoption.
+    #[serde(default)]
+    pub handovers: Vec<Arc<JobHandover>>,
+    /// For the app scheduler: the results of its pending handovers.
+    #[serde(default)]
+    pub adoptions: Vec<Adoption>,
 }
 
 /// A scheduler's part in the current step of a procedure about hosts.

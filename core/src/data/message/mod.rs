@@ -3,6 +3,7 @@
 pub mod agent;
 pub mod directives;
 pub mod executor;
+pub mod handover;
 pub mod hello;
 pub mod hosts;
 pub mod operator;

@@ -5,6 +5,7 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
+use tepui_core::access::ImageName;
 
 /// The container of a task.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,6 +29,19 @@ pub struct Container {
     /// The named volumes that are mounted into the container.
     #[serde(default)]
     pub mounts: Vec<Mount>,
+}
+
+impl Container {
+    /// Makes the container start from the image with `digest`, whatever its tag means by now.
+    pub fn pin(&mut self, digest: &str) {
+        if let Some(name) = &mut self.image
+            && ImageName::of(name).digest.is_none()
+        {
+            name.push('@');
+            name.push_str(digest);
+        }
+        self.force_pull = false;
+    }
 }
 
 /// The program that runs a container.

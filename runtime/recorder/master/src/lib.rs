@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+use tepui_core::message::handover::{Adoption, JobHandover};
 use tepui_core::message::replicated::{Transaction, Value};
 use tepui_core::model::{TaskState, VolumeDirectory};
 use tepui_core::wire::Format;
@@ -128,6 +129,14 @@ impl Opaque for Taped {
 
     fn volume_directory(&self, value: &[u8]) -> Result<VolumeDirectory, OpaqueError> {
         through(|| Direct.volume_directory(value))
+    }
+
+    fn job_handover(&self, value: &[u8]) -> Result<JobHandover, OpaqueError> {
+        through(|| Direct.job_handover(value))
+    }
+
+    fn adoption(&self, value: &[u8]) -> Result<Adoption, OpaqueError> {
+        through(|| Direct.adoption(value))
     }
 
     fn digest(&self, before: u64, action: &Action) -> u64 {

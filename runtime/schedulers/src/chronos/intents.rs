@@ -136,7 +136,7 @@ impl Api {
 
     /// Adds the permissions that the scheduler leaves to its driver. They come second, because
     /// their refusal quotes a stored definition.
-    fn authorize(&self, jobs: &Jobs, wish: &Wish) -> Result<(), Error> {
+    pub(super) fn authorize(&self, jobs: &Jobs, wish: &Wish) -> Result<(), Error> {
         if self.caller.rights().is_admin() {
             return Ok(());
         }
@@ -152,7 +152,7 @@ impl Api {
     }
 
     /// Checks that all nodes would enforce the segments of the new definitions.
-    fn check_segments(&self, wish: &Wish) -> Result<(), Refusal> {
+    pub(super) fn check_segments(&self, wish: &Wish) -> Result<(), Refusal> {
         let posts = match &wish.intent {
             Intent::Post(posts) => &posts[..],
             _ => &[],

@@ -7,6 +7,7 @@
 //! - `native`: the masters' own protocol, which the web UI and the commands use.
 //! - `intents`: how each of these routes changes the scheduler.
 //! - `queue`: the routes of the queue, which Chronos does not have.
+//! - `releases`: the jobs that arrive with a release of the app scheduler.
 //! - `notify`: notifications about failures.
 
 mod changes;
@@ -17,13 +18,16 @@ mod notify;
 mod parameters;
 mod queries;
 mod queue;
+mod releases;
 mod rights;
 mod route;
 #[cfg(test)]
 mod tests;
 mod write;
 
+pub(crate) use error::Refusal;
 pub use error::refuse;
+pub(crate) use releases::{permit_released_jobs, released_jobs};
 pub use rights::{need, paths};
 pub use tepui_formats::chronos::read::Defaults;
 
@@ -34,7 +38,6 @@ use axum::extract::State;
 use axum::http::{Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use error::Refusal;
 use route::Route;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -97,6 +100,7 @@ pub fn start(instance: &Instance<Jobs>, settings: Settings) -> Router {
         settings: Arc::new(settings),
         caller: Caller::of(Identity::anonymous()),
     };
+    releases::start(api.clone());
     let mut router = instance.forwarding(Router::new().fallback(answer).with_state(api), refuse);
     // These paths are health checks of the instance, so they are not forwarded to the leader.
     for prefix in PREFIXES.into_iter().chain([""]) {

@@ -8,6 +8,7 @@ mod network;
 mod parents;
 mod placement;
 mod plans;
+mod releases;
 mod requests;
 mod restored;
 mod sharing;

@@ -17,6 +17,8 @@ fn the_schema_only_grows() {
     tracer.trace::<(u64, DefaultSize)>("settings");
     tracer.trace::<tepui_workload::Conventions>("earlier-conventions");
     tracer.trace::<tepui_workload::RequestResult<Done>>("request:");
+    tracer.trace::<crate::scheduler::releases::JobOwner>("owner/");
+    tracer.trace::<tepui_core::message::handover::Adoption>("adoption/");
     let schema = tracer.schema(Some(wire::VERSION));
     schema.pin(env!("CARGO_MANIFEST_DIR"));
 }

@@ -57,7 +57,7 @@ fn job_of(output: &Output) -> Option<JobName> {
         | Output::Started { job, .. }
         | Output::Retrying { job, .. }
         | Output::Ended { job, .. } => Some(job.name.clone()),
-        Output::OlderZoneRules { .. } | Output::Queue(_) => None,
+        Output::OlderZoneRules { .. } | Output::Queue(_) | Output::Handovers => None,
     }
 }
 
