@@ -46,6 +46,7 @@ use crate::deployments::{Deployments, Input as ToDeployments};
 use crate::keys::CALLBACKS;
 use crate::procedures::Procedures;
 use crate::releases::Releases;
+use crate::released_jobs::Handover;
 use crate::routing::{Input as ToRouting, Routing};
 use crate::service::{self, Service, Shared};
 use crate::volumes::{Input as ToVolumes, Volumes};
@@ -82,6 +83,7 @@ pub struct Services {
     volumes: Volumes,
     procedures: Procedures,
     routing: Routing,
+    handover: Handover,
     catalog: Catalog,
     /// One for each app and named volume in the catalog, and for each removed app that still
     /// has tasks.
@@ -391,6 +393,7 @@ impl Replicated for Services {
             volumes,
             procedures,
             routing,
+            handover: Handover::restore(now, entries)?,
             catalog,
             services,
             shared,
