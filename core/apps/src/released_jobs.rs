@@ -110,6 +110,20 @@ impl ReleasedJobs {
         Ok(())
     }
 
+    /// Whether jobs of the project that this list lacks are removed.
+    #[must_use]
+    pub const fn is_complete(&self) -> bool {
+        self.is_complete
+    }
+
+    /// The same list without any job.
+    pub(crate) fn emptied(&self) -> ReleasedJobs {
+        ReleasedJobs {
+            jobs: BTreeMap::new(),
+            ..self.clone()
+        }
+    }
+
     /// Whether the release has no job.
     #[must_use]
     pub fn is_empty(&self) -> bool {

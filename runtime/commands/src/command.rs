@@ -111,6 +111,8 @@ pub enum Command {
     Acme(Box<acme::Flags>),
     #[command(flatten)]
     Admin(admin::Command),
+    /// List the releases of a project, and show what each has changed.
+    Releases(Box<crate::show::releases::Flags>),
     /// Show what the loss of each host, rack and zone would do to domains, the leader and data.
     Risks(Box<crate::risks::Flags>),
     /// Check cluster health, with Nagios exit codes.
@@ -142,7 +144,7 @@ pub enum Scheduled {
     Scale(Box<scheduled::Scale>),
     /// Restart an app with a rolling update. It follows the app's `upgradeStrategy`.
     Restart(Box<scheduled::OfApp>),
-    /// Roll back an app to a previous version.
+    /// Roll back a project to an earlier release, or an app to an earlier version.
     Rollback(Box<scheduled::Rollback>),
     /// Promote the canaries and continue the deployment.
     Promote(Box<scheduled::Promote>),
@@ -262,6 +264,9 @@ fn dispatch(command: &Command, around: &mut Environment<'_>) -> Result<(), Failu
         Command::Top(flags) => with(around, &flags.to, top::run),
         Command::Why(flags) => with(around, &flags.to, |at| why::run(at, flags)),
         Command::Events(flags) => with(around, &flags.to, |at| events::run(at, flags)),
+        Command::Releases(flags) => {
+            with(around, &flags.of.to, |at| crate::show::releases::run(at, flags))
+        }
         Command::Risks(flags) => with(around, &flags.to, |at| crate::risks::run(at, flags)),
         Command::Search(flags) => with(around, &flags.to, |at| search::run(at, flags)),
         Command::Logs(flags) => with(around, &flags.to, |at| logs::run(at, flags)),

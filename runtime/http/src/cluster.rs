@@ -304,10 +304,14 @@ async fn send_to(
 }
 
 /// The user who runs this process, according to `SUDO_USER` or `USER`.
+#[must_use]
+pub fn user_name() -> Option<String> {
+    let mut names = ["SUDO_USER", "USER"].into_iter();
+    names.find_map(|name| std::env::var(name).ok())
+}
+
 fn user() -> Option<HeaderValue> {
-    let names = ["SUDO_USER", "USER"].into_iter();
-    let mut names = names.filter_map(|name| std::env::var(name).ok());
-    names.find_map(|name| HeaderValue::from_bytes(name.as_bytes()).ok())
+    HeaderValue::from_bytes(user_name()?.as_bytes()).ok()
 }
 
 /// Sends a request on a new connection, and returns the response without reading its body. If

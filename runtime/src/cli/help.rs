@@ -27,8 +27,8 @@ pub(super) const ALL_GROUPS: [(&str, &str); 10] = [
     ("Start here", "local init join run status logs why"),
     (
         "Apps and jobs",
-        "apps jobs queue scale restart rollback promote pause resume destroy disable enable \
-         abort release volumes backups import",
+        "apps jobs queue scale restart releases rollback promote pause resume destroy disable \
+         enable abort release volumes backups import",
     ),
     ("Network and domains", "network balancer domains acme"),
     ("Tasks", "tasks execute exec kill ls cat cp"),

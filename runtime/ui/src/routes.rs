@@ -41,6 +41,7 @@ pub static PAGES: &[Route] = &[
     page(Get, "apps", apps::list),
     page(Get, "apps/*", apps::one),
     page(Get, "group", crate::pages::schedulers::group::one),
+    page(Get, "releases", crate::pages::schedulers::releases::list),
     page(Get, "log", log::log),
     page(Get, "deployments", apps::deployments),
     page(Get, "jobs", jobs::list),

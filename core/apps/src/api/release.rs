@@ -94,6 +94,8 @@ pub struct Release {
     pub state: ReleaseState,
     /// Why it has not succeeded, as sentences.
     pub why: String,
+    /// What its rollback has not undone, as sentences.
+    pub notes: Vec<String>,
     /// Its latest deployment, which may be its rollback.
     pub deployment: DeploymentId,
     /// The version of its change, once that is stored.

@@ -5,13 +5,13 @@
 
 use super::Services;
 use crate::api::{Affected, Change, Command, Denial, DeploymentId, Error, Intent, Selection};
-use crate::definition::PathId;
+use crate::definition::{App, PathId};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
-use tepui_core::access::{Action, Launch, Object, Rights};
+use tepui_core::access::{Action, ImageName, Launch, Object, Rights};
 use tepui_workload::TaskSpec;
 
 /// Fails with `denial` unless `rights` allow its action on its object.
@@ -75,6 +75,13 @@ impl Services {
         let mut needed = Vec::new();
         for change in &intent.changes {
             needed.extend(self.named_by_change(change, rights)?);
+            // Otherwise the refusal of a missing image would tell which ones another team has.
+            for used in change.apps().into_iter().flat_map(App::image_uses) {
+                let path = ImageName::of(&used.name).cluster_path();
+                let id = path.and_then(|path| PathId::parse(path).ok());
+                let is_denied = |id: &PathId| require(rights, Denial::Update(id.clone())).is_err();
+                needed.extend(id.filter(is_denied).map(Denial::Update));
+            }
         }
         if let Some(order) = &intent.release {
             if intent.changes.is_empty() {

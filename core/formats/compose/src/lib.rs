@@ -20,6 +20,7 @@ pub use files::{FileError, FileKind, Files, Scope};
 pub use options::{DomainChoice, InvalidChoice, MountChoice, MountUse, Options, PortChoice};
 pub use project::{BUILD_LABEL, Build, Deployed, Mount, Port, Project, Service, Source};
 pub use remark::Remark;
+pub use translate::label;
 
 use tepui_documents::located::{self, Untyped};
 

@@ -144,6 +144,13 @@ pub fn in_words(settings: &[Setting]) -> Vec<String> {
     sentences.map(|text| start(&text, 500).into()).collect()
 }
 
+/// An image's name, with only the start of its digest.
+pub(crate) fn with_short_digest(name: &str) -> &str {
+    const SHOWN: usize = "@sha256:".len() + 12;
+    let end = name.find('@').and_then(|at| name.get(..at + SHOWN));
+    end.unwrap_or(name)
+}
+
 /// A setting with its old and new value. An absent value is null.
 pub(crate) struct Difference<'a> {
     /// The path of the setting in the definition, such as
@@ -165,7 +172,7 @@ impl Difference<'_> {
         let is_image = is_image || self.path.ends_with("].image.id");
         let old = self.old.as_str()?;
         let new = self.new.as_str()?;
-        is_image.then(|| [start(old, 200), start(new, 200)])
+        is_image.then(|| [old, new].map(|name| start(with_short_digest(name), 200)))
     }
 
     fn masked(&self) -> Setting {

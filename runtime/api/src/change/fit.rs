@@ -42,6 +42,21 @@ pub(super) fn of_app(preview: &mut Preview, scheduler: &Scheduler, change: &Chan
                 deployment: deployment.clone(),
             });
         }
+        Change::RollbackProject { .. } => match &part.reverted {
+            Some(definition) if definition.get("apps").is_some() => {
+                return preview.ask_for_room(RoomQuestion::Group {
+                    framework_id,
+                    definition: definition.clone(),
+                    replaced,
+                });
+            }
+            Some(definition) => (Vec::new(), define(definition)),
+            None => {
+                preview.cannot_tell = true;
+                let text = "Cannot tell whether this fits: the capacity check takes one group or app.";
+                return preview.effects.push(text.into());
+            }
+        },
         Change::PutGroup { definition } => {
             rehearse(preview, scheduler, vec!["FILE".into()]);
             return preview.ask_for_room(RoomQuestion::Group {

@@ -151,6 +151,7 @@ impl Done {
             deployment: parts.iter().find_map(|part| part.deployment.clone()),
             version: parts.iter().filter_map(|part| part.version.clone()).max(),
             apps: parts.iter().flat_map(|part| part.apps.clone()).collect(),
+            release: parts.iter().find_map(|part| part.release.clone()),
             repeated: parts.iter().any(|part| part.repeated),
             data: parts.iter().flat_map(|part| part.data.clone()).collect(),
             parts,

@@ -60,6 +60,16 @@ pub enum Change {
     Restart { app: String },
     /// Deploy an earlier version.
     Revert { app: String, version: String },
+    /// Return a project to a kept release. By default, that undoes the release in progress, or else
+    /// deploys the last good one before the current one.
+    RollbackProject {
+        project: String,
+        /// The number of the release.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        to: Option<u32>,
+    },
+    /// Make a release that has only the jobs of the option `release`.
+    PutRelease { project: String },
     /// Stop all instances and remove the app.
     Destroy {
         app: String,

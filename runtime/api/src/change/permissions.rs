@@ -36,6 +36,7 @@ impl Change {
             Change::All { .. }
             | Change::PutGroup { .. }
             | Change::DestroyGroup { .. }
+            | Change::RollbackProject { .. }
             | Change::Rollback { .. }
             | Change::Cancel { .. } => Object::All,
             // The scheduler checks the submission's name and its submitter.

@@ -3,6 +3,7 @@
 use super::DataEffect;
 use crate::act::Preview;
 use crate::schedulers::GroupOutline;
+use crate::schedulers::releases::ReleaseName;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -73,6 +74,9 @@ pub struct Done {
     /// deployment failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed_before: Option<String>,
+    /// The release that the change has made, or that already has its definitions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub release: Option<ReleaseName>,
     /// For `all`: the result of each change.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub parts: Vec<Done>,

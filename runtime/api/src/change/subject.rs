@@ -42,6 +42,8 @@ impl Change {
             | Change::Revert { .. }
             | Change::Destroy { .. }
             | Change::DestroyGroup { .. }
+            | Change::RollbackProject { .. }
+            | Change::PutRelease { .. }
             | Change::Promote { .. }
             | Change::Pause { .. }
             | Change::Resume { .. }
@@ -137,6 +139,7 @@ impl Change {
             | Change::ConvertVolume { app, .. }
             | Change::ResetDelay { app } => app,
             Change::DestroyGroup { group } => group,
+            Change::RollbackProject { project, .. } | Change::PutRelease { project } => project,
             Change::VerifyBackups { backups } => backups.first().map_or("", String::as_str),
             Change::CancelOperation { operation, .. } | Change::ReportUpload { operation, .. } => {
                 operation
@@ -187,6 +190,9 @@ impl Change {
             _ if self.is_of_named_volume() => named_volumes::page(of, name),
             // Link to the list, because volumes can belong to an app that was already destroyed.
             (Change::TakeBack { .. } | Change::DeleteVolumes { .. }, _) => of.link(&[list], &[]),
+            (Change::RollbackProject { .. } | Change::PutRelease { .. }, _) => {
+                of.link(&["releases"], &[("project", name)])
+            }
             (Change::Submit { .. }, _) => of.link(&["queue"], &[]),
             (
                 Change::CancelSubmission { .. }

@@ -7,6 +7,7 @@ use crate::log::{Cursor, Log, Reader, Tasks};
 use crate::model::Task;
 use crate::query::start;
 use crate::rights::{Object, Verb};
+use crate::schedulers::releases::Releases;
 use crate::schedulers::{
     self, Api, AppDetail, AppsWithAlerts, Connection, Deployment, Extras, GroupDetail,
     ListedDefinition, Notices, Rows, Scheduler, Wanted, absolute,
@@ -61,6 +62,11 @@ pub fn one(context: &Context<'_>) -> Result<OneApp, Stop> {
 pub fn group(context: &Context<'_>) -> Result<GroupDetail, Stop> {
     let to = &mut Connection::selected(context, Api::Marathon)?;
     schedulers::group(to, context.parameters.get("id"))
+}
+
+pub fn releases(context: &Context<'_>) -> Result<Releases, Stop> {
+    let to = &mut Connection::selected(context, Api::Marathon)?;
+    schedulers::releases::releases(to, &context.parameters)
 }
 
 pub fn usage(context: &Context<'_>) -> Result<AppUsage, Stop> {

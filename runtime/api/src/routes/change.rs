@@ -5,7 +5,8 @@ use super::{Body, Method};
 use crate::answer::{Context, Parameters, Refusal, Stop};
 use crate::change::{Change, Done, Planned, words};
 use crate::error::Mismatch;
-use crate::schedulers::Connection;
+use crate::schedulers::releases::ReleaseOptions;
+use crate::schedulers::{Api, Connection};
 use crate::schedulers::protocol::{Order, Outcome, Plan};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -46,10 +47,13 @@ pub struct ChangeOptions {
     /// same key, it changes nothing and returns the first result.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
+    /// For definitions of apps, and for the rollback of a project.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub release: Option<ReleaseOptions>,
 }
 
 /// The names of the fields of [`ChangeOptions`].
-const OPTIONS: [&str; 8] = [
+const OPTIONS: [&str; 9] = [
     "framework",
     "force",
     "dry_run",
@@ -58,6 +62,7 @@ const OPTIONS: [&str; 8] = [
     "earlier",
     "start_empty",
     "key",
+    "release",
 ];
 
 /// The preview for a dry run, and otherwise the result.
@@ -95,7 +100,8 @@ impl ChangeRequest {
         for (name, text) in context.parameters.iter() {
             let value = match name {
                 "do" | "app" | "job" | "version" | "deployment" | "volumes" | "submission"
-                | "group" => text.into(),
+                | "group" | "project" => text.into(),
+                "to" if !text.is_empty() => text.parse::<u32>().map_or(text.into(), Value::from),
                 // An empty field leaves the choice to the scheduler.
                 "volume" | "agent" | "backup" | "id" | "mounted_by" if !text.trim().is_empty() => {
                     text.trim().into()
@@ -121,6 +127,7 @@ impl ChangeRequest {
             earlier: Vec::new(),
             start_empty: body.all("start_empty").map(String::from).collect(),
             key: Some(body.get("key").to_string()).filter(|key| !key.is_empty()),
+            release: None,
         };
         let change = serde_json::from_value(fields.into()).map_err(|error| invalid(&error))?;
         Ok(ChangeRequest { change, options })
@@ -154,7 +161,14 @@ pub(crate) fn apply_on(
     }
     let has_earlier = options.dry_run && !options.earlier.is_empty();
     let earlier_jobs = (options.earlier.iter()).filter(|one| tepui_formats::is_job(one));
+    let mut release = options.release.clone().unwrap_or_default();
+    match Connection::to(context, Api::Chronos, &release.jobs_framework) {
+        Ok(jobs) => release.jobs_framework.clone_from(&jobs.scheduler().name),
+        Err(refusal) if !release.jobs.is_empty() => return Err(refusal.into()),
+        Err(_) => release.jobs_framework = Api::Chronos.name().into(),
+    }
     let order = Order {
+        release,
         changes,
         force: options.force,
         start_empty: options.start_empty.clone(),

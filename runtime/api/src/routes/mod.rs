@@ -200,6 +200,9 @@ routes! {
     get_app = Get "apps/*" [framework, changes, notices]: ViewApps on App => apps::one -> OneApp;
     /// A group or a Compose project: its apps, their dependencies and addresses, and its volumes.
     get_group = Get "group" [framework, id]: ViewApps on All => apps::group -> GroupDetail;
+    /// The releases of a project, and the newest one of each project below it.
+    list_releases = Get "releases" [framework, project, number, since]:
+        ViewApps on All => apps::releases -> crate::schedulers::releases::Releases;
     /// What an app has used during the last hour or day.
     get_app_usage = Get "usage/*" [framework, range]: ViewApps on App => apps::usage -> AppUsage;
     /// The output of an app's tasks. Also requires `access_sandboxes` on each task.

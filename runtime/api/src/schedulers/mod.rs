@@ -25,6 +25,7 @@ pub mod operations;
 pub(crate) mod pods;
 pub mod protocol;
 pub mod queue;
+pub mod releases;
 pub(crate) mod report;
 pub(crate) mod rollout;
 pub(crate) mod routing;

@@ -58,6 +58,9 @@ pub struct Order {
     /// are only apps, and `None` if no definition comes first.
     #[serde(default)]
     pub earlier_jobs: Option<Vec<serde_json::Value>>,
+    /// For definitions of apps, and for the rollback of a project. `jobs_framework` is a name.
+    #[serde(default)]
+    pub release: super::releases::ReleaseOptions,
 }
 
 impl Order {
@@ -84,7 +87,7 @@ impl Order {
         let request = match (&self.changes[..], self.noun()) {
             // The scheduler stores the fingerprint, so it must not depend on a credential.
             ([Change::EnableBackups(place)], _) => json(&(&place.url, place.take_over)),
-            (changes, Noun::Apps) => json(&(changes, self.force, &self.start_empty)),
+            (changes, Noun::Apps) => json(&(changes, self.force, &self.start_empty, &self.release)),
             (changes, Noun::Volumes) => json(&(changes, self.force)),
             (changes, Noun::Jobs | Noun::Routing) => json(&changes),
         };

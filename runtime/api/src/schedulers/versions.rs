@@ -2,9 +2,10 @@
 //! choose one to roll back to.
 
 use super::AppDetail;
-use crate::change::differences::{below, different_keys};
+use crate::change::differences::{below, different_keys, with_short_digest};
 use crate::time::Moment;
 use serde_json::Value;
+use tepui_apps::Definition;
 
 /// The maximum number of changed settings listed for one version.
 const NAMED: usize = 5;
@@ -52,6 +53,23 @@ pub fn changes(old: &Value, new: &Value) -> String {
         1..=NAMED => text,
         count => format!("{text}, and {} more", count - NAMED),
     }
+}
+
+/// Like [`changes`], but also names the tags that have moved.
+#[must_use]
+pub fn between(old: &Definition, new: &Definition) -> String {
+    let [before, after] = [old, new].map(super::definitions::written);
+    let mut parts = Vec::new();
+    for (name, digest) in &new.app.pins {
+        if old.app.pins.get(name).is_some_and(|earlier| earlier != digest) {
+            let moved = format!("{name}@{digest}");
+            parts.push(format!("image {}", with_short_digest(&moved)));
+        }
+    }
+    if parts.is_empty() || !different_keys(&before, &after).is_empty() {
+        parts.push(changes(&before, &after));
+    }
+    parts.join(", ")
 }
 
 impl AppDetail {

@@ -7,6 +7,7 @@ pub mod masters;
 pub mod offers;
 pub mod operations;
 pub mod queue;
+pub mod releases;
 pub mod roles;
 pub mod schedulers;
 pub mod tasks;

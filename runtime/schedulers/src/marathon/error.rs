@@ -122,6 +122,7 @@ impl From<tepui_apps::Error> for Error {
             | Rejected::NoGroupVersion(..)
             | Rejected::NoTask(_)
             | Rejected::NoVolume(_)
+            | Rejected::NoRelease(..)
             | Rejected::NoDeployment(_) => Error::not_found(message),
             Rejected::Key(_) => Error::invalid_at("/key", message),
             Rejected::AppExists(_) | Rejected::GroupExists(_) | Rejected::Stale(_) => {

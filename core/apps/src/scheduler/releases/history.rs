@@ -162,8 +162,12 @@ impl Services {
         }
     }
 
-    /// Whether the release has jobs, or may remove those of an earlier one.
+    /// Whether the release deploys jobs, or may remove those of an earlier one. The client deploys
+    /// those of a file that is no Compose file.
     fn has_handover(&self, release: &Release) -> bool {
+        if !release.jobs.is_complete() {
+            return matches!(release.origin, ReleaseOrigin::Rollback(_)) && !release.jobs.is_empty();
+        }
         let all = self.releases.of(&release.project).iter();
         let mut relevant = all.filter(|one| one.number <= release.number && one.overlaps(release));
         relevant.any(|one| !one.jobs.is_empty())

@@ -28,7 +28,7 @@ use crate::api::{
 use crate::catalog::Proposal;
 use crate::definition::{Definition, PathId, Version};
 use crate::releases::Terms;
-use crate::{ReleasedJobs, plain_text_within};
+use crate::plain_text_within;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
@@ -117,6 +117,7 @@ impl Services {
             origin: ReleaseOrigin::Definitions,
             state: ReleaseState::Deploying,
             why: String::new(),
+            notes: Vec::new(),
             deployment: DeploymentId::new(""),
             version: Some(proposal.version),
             groups: Vec::new(),
@@ -211,13 +212,14 @@ impl Services {
             origin: ReleaseOrigin::Found,
             state: ReleaseState::Succeeded,
             why: String::new(),
+            notes: Vec::new(),
             deployment: DeploymentId::new(""),
             version: newest,
             groups: groups.map(|group| group.outline()).collect(),
             members,
             steps: Vec::new(),
             images: images.into_iter().collect(),
-            jobs: ReleasedJobs::default(),
+            jobs: first.jobs.emptied(),
         };
         self.store_release(found, turn);
     }

@@ -49,7 +49,7 @@ impl Services {
                 (ReleaseState::Cancelled, "Its deployment was cancelled.".into())
             }
             (ReleaseState::Deploying, Ending::Failed(why)) => (ReleaseState::Failed, why),
-            (_, Ending::Succeeded) => (ReleaseState::RolledBack, self.why_rolled_back(release)),
+            (_, Ending::Succeeded) => (ReleaseState::RolledBack, release.why.clone()),
             (_, Ending::Stopped | Ending::Failed(_)) => {
                 let why = format!("{} Its rollback has not finished.", release.why);
                 (ReleaseState::Failed, why)
@@ -58,9 +58,9 @@ impl Services {
         self.end_release(release, state, why, turn);
     }
 
-    /// Adds to the cause of a rollback what that has not undone.
-    fn why_rolled_back(&self, release: &Release) -> String {
-        let mut sentences = vec![release.why.clone()];
+    /// What the rollback of a release has not undone.
+    fn not_undone(&self, release: &Release) -> Vec<String> {
+        let mut sentences = Vec::new();
         let since = release.version.unwrap_or_default();
         for (id, version) in &release.members {
             let own = self.catalog.archive.get(id, *version);
@@ -72,10 +72,10 @@ impl Services {
             }
         }
         for step in self.steps_since(&release.steps, since) {
-            sentences.push(format!("The work of the step {step} is not undone."));
+            sentences.push(format!("The step {step} has run, and its work is not undone."));
         }
         sentences.truncate(10);
-        sentences.join(" ")
+        sentences
     }
 
     pub(super) fn end_release(
@@ -85,9 +85,14 @@ impl Services {
         why: String,
         turn: &mut Turn<'_>,
     ) {
+        let mut notes = Vec::new();
+        if state == ReleaseState::RolledBack {
+            notes = self.not_undone(release);
+        }
         let ended = Release {
             state,
             why,
+            notes,
             ..release.clone()
         };
         self.store_release(ended, turn);

@@ -14,7 +14,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
-use tepui_core::access::{CLUSTER_REGISTRY, ImageName};
+use tepui_core::access::{CLUSTER_REGISTRY, ImageName, Launch, Rights};
 use tepui_workload::Agent;
 
 /// The most images that one release may name.
@@ -208,12 +208,23 @@ impl Services {
     }
 
     /// What a driver must ask agents before it plans `intent`. The answers go into
-    /// [`Pulls::Resolved`]. Check the caller's permissions first, because the queries use the pull
-    /// secrets of the definitions.
+    /// [`Pulls::Resolved`]. Images that the caller may not use are left out, and the plan
+    /// then refuses them.
     #[must_use]
-    pub fn image_queries(&self, intent: &Intent) -> Vec<ImageQuery> {
+    pub fn image_queries(&self, intent: &Intent, rights: &Rights) -> Vec<ImageQuery> {
+        if self.permit_named(intent, rights).is_err() {
+            return Vec::new();
+        }
         let source = self.image_source(intent).ok().flatten();
-        let uses = self.looked_up(intent);
+        let mut uses = self.looked_up(intent);
+        uses.retain(|used, _| {
+            let launch = Launch {
+                secrets: Vec::from_iter(used.login.clone()),
+                images: vec![used.name.clone()],
+                ..Launch::default()
+            };
+            rights.may_launch(&launch).is_ok()
+        });
         let others = if uses.is_empty() {
             Vec::new()
         } else {
@@ -486,7 +497,7 @@ fn path_of(changes: &[Change], id: &PathId) -> String {
 
 impl Change {
     /// The whole definitions of apps and pods in the change.
-    fn apps(&self) -> Vec<&App> {
+    pub(in crate::scheduler) fn apps(&self) -> Vec<&App> {
         match self {
             Change::Apps { apps, .. } => {
                 let whole = apps.iter().filter_map(|(_, change)| match change {

@@ -15,7 +15,7 @@ mod scalars;
 mod settings;
 mod storage;
 
-pub(crate) use names::label;
+pub use names::label;
 
 use crate::budget::{Budget, NAME_BYTES_MAX};
 use crate::files::Scope;

@@ -24,7 +24,8 @@ const JOIN_KEYS: [&str; 9] = [
 ];
 
 /// `text` as one part of an id: lower-case letters and digits, with hyphens between them.
-pub(crate) fn label(text: &str) -> String {
+#[must_use]
+pub fn label(text: &str) -> String {
     let lower = text.to_ascii_lowercase();
     let words = lower
         .split(|c: char| !c.is_ascii_alphanumeric())

@@ -44,8 +44,11 @@ fn setting(key: &str, node: &Node, draft: &mut Draft, cx: &mut Context<'_>) -> R
         "tty" if node.flag()? => draft.set(key, json!(true), node),
         "pull_policy" => match node.text()? {
             "always" => draft.set("forcePullImage", json!(true), node),
-            "missing" | "if_not_present" | "build" => {}
-            _ => ignore(node, "each host pulls an image that it lacks", cx),
+            "missing" | "if_not_present" | "never" => {
+                draft.app["labels"]["TEPUI_PULL_POLICY"] = json!("missing");
+            }
+            "build" => {}
+            _ => ignore(node, "each release looks its tags up", cx),
         },
         "shm_size" if node.mib()? > 0 => {
             let ipc = json!({ "mode": "PRIVATE", "shmSize": node.mib()? });

@@ -42,13 +42,22 @@ pub fn repeated(order: &Order, started: Option<&Started>, apps: &[String]) -> Do
         Done {
             done: format!("The change of {name} was already applied."),
             deployment: started.map(|one| one.deployment.clone()),
-            version: started.map(|one| one.version.clone()),
+            version: started.and_then(Started::known_version),
+            release: started.and_then(|one| one.release.clone()),
             apps: apps.iter().filter(is_own).take(NAMED).cloned().collect(),
             repeated: true,
             ..Done::default()
         }
     });
     Done::of_order(parts.collect())
+}
+
+impl Started {
+    /// A release that waits for its images gets its version later.
+    fn known_version(&self) -> Option<String> {
+        let is_fetching = self.release.iter().any(|one| one.is_fetching);
+        (!is_fetching).then(|| self.version.clone())
+    }
 }
 
 /// One change, with its part of the plan.
@@ -76,7 +85,8 @@ impl Wording<'_> {
             Change::Pause { .. } => ["Pause", "Paused"],
             Change::Resume { .. } => ["Resume", "Resumed"],
             Change::ResetDelay { .. } => ["End", "Ended"],
-            Change::Rollback { .. } => ["Roll back", "Rolled back"],
+            Change::Rollback { .. } | Change::RollbackProject { .. } => ["Roll back", "Rolled back"],
+            Change::PutRelease { .. } => ["Record", "Recorded"],
             Change::Cancel { .. } => ["Stop", "Stopped"],
             _ => ["Change", "Changed"],
         }
@@ -100,6 +110,11 @@ impl Wording<'_> {
             Change::Revert { .. } => {
                 format!("{subject} to version {}", short_version(&self.part.version))
             }
+            Change::RollbackProject { .. } => match self.part.restored {
+                Some(number) => format!("{id} to release {number}"),
+                None => format!("the release of {id} that is in progress"),
+            },
+            Change::PutRelease { .. } => format!("a release of {id}"),
             Change::ResetDelay { .. } => format!("the delay of {subject}"),
             _ => subject,
         };
@@ -132,6 +147,11 @@ impl Wording<'_> {
             Change::Rollback { .. } => {
                 "The definitions from before the deployment are deployed again."
             }
+            Change::RollbackProject { .. } if self.part.restored.is_some() => {
+                "Its definitions are deployed again, as a new release. No step runs, and volumes \
+                 keep their data."
+            }
+            Change::RollbackProject { .. } => "Its apps keep or get their previous definitions.",
             Change::Cancel { .. } => {
                 "The new definitions stay. Instances of the old ones are no longer replaced."
             }
@@ -236,7 +256,8 @@ impl Wording<'_> {
         Done {
             done,
             deployment: awaited.map(|one| one.deployment.clone()),
-            version: started.map(|one| one.version.clone()),
+            version: started.and_then(Started::known_version),
+            release: started.and_then(|one| one.release.clone()),
             apps: self.awaited_apps(),
             data: described.data,
             failed_before: part.failed_before.as_ref().map(FailedDeployment::text),

@@ -54,7 +54,7 @@ impl Intent {
     ) -> Result<Proposal, Failure> {
         let options = ChangeOptions {
             earlier: earlier.to_vec(),
-            ..dry_run(self.force)
+            ..common.dry_run(self.force)
         };
         let planned = send(session, &self.change, &common.of, options)?;
         Ok(Proposal {
@@ -108,6 +108,7 @@ impl Proposal {
                 force: self.intent.force,
                 expect: self.planned.preview.expect.clone(),
                 start_empty: self.planned.preview.needs_order.clone(),
+                release: common.release.clone(),
                 ..ChangeOptions::default()
             };
             let failure = match apply(session, &self.intent.change, &common.of, options) {
@@ -142,7 +143,7 @@ impl Proposal {
             "The preview was out of date, so it was not applied."
         ));
         // The earlier definitions are deployed by now.
-        let options = dry_run(self.intent.force);
+        let options = common.dry_run(self.intent.force);
         self.planned = send(session, &self.intent.change, &common.of, options)?;
         self.check_flags(session, common)?;
         for part in self.parts() {
@@ -273,6 +274,16 @@ pub(super) fn make(
         return Ok(None);
     }
     proposal.apply(session, common).map(Some)
+}
+
+impl Common {
+    /// Like [`dry_run`], with the command's release.
+    pub(super) fn dry_run(&self, force: bool) -> ChangeOptions {
+        ChangeOptions {
+            release: self.release.clone(),
+            ..dry_run(force)
+        }
+    }
 }
 
 /// The options of a request for a preview.

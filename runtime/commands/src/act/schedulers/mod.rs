@@ -6,6 +6,7 @@ pub mod flow;
 pub mod notices;
 mod once;
 pub mod queue;
+mod release;
 pub mod run;
 mod sealing;
 mod unserved;
@@ -22,6 +23,7 @@ use flow::{dry_run, make, report, request, send};
 use std::time::Duration;
 use tepui_api::change::{Change, Done};
 use tepui_api::error::ErrorCode;
+use tepui_api::schedulers::releases::ReleaseOptions;
 use tepui_api::schedulers::{AppDetail, DEFINITION_KINDS};
 
 /// Flags of every change of an app or a job.
@@ -46,6 +48,9 @@ pub struct Common {
     /// Whether `tepui destroy` must refuse to delete volumes at once.
     #[arg(skip)]
     keep_data: bool,
+    /// What the command says about the release of its change.
+    #[arg(skip)]
+    release: Option<ReleaseOptions>,
 }
 
 /// The flag of the changes that can separate an app from its data.
@@ -124,11 +129,14 @@ pub struct Scale {
 /// Flags of `tepui rollback`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Rollback {
-    /// The version to roll back to, by its time or its short name in `tepui apps ID`. By default,
-    /// rolls back the deployment in progress, or else deploys the last different version. Versions
-    /// that never became ready are skipped.
+    /// The number of a release in `tepui releases ID`, or an app's version by its time or its short
+    /// name in `tepui apps ID`. By default, rolls back the deployment in progress, or else deploys
+    /// the last different one that has worked.
     #[arg(long = "to", value_name = "VERSION")]
     earlier: Option<String>,
+    /// For a project: a note for `tepui releases`.
+    #[arg(long, value_name = "TEXT")]
+    message: Option<String>,
     #[command(flatten)]
     pub of: OfApp,
     #[command(flatten)]
@@ -217,8 +225,18 @@ pub fn restart(session: &mut Session<'_, '_>, flags: &OfApp) -> Result<(), Failu
 pub fn rollback(session: &mut Session<'_, '_>, flags: &Rollback) -> Result<(), Failure> {
     let app = flags.of.app.clone();
     let path = flags.of.common.of.path("apps", &app);
-    let view: AppDetail = session.view(&path)?;
-    let common = flags.data.added_to(&flags.of.common);
+    let mut common = flags.data.added_to(&flags.of.common);
+    let to = flags.earlier.as_ref().and_then(|text| text.parse().ok());
+    let view: AppDetail = match session.view(&path) {
+        Ok(view) if to.is_none() => view,
+        Err(failure) if failure.cause != Some(ErrorCode::NotFound) => return Err(failure),
+        Err(failure) if to.is_none() && flags.earlier.is_some() => return Err(failure),
+        _ => {
+            common.release = Some(release::with_message(flags.message.as_deref()));
+            let change = Change::RollbackProject { project: app, to };
+            return deploy(session, &change, &common, flags.of.deploying);
+        }
+    };
     if let Some(version) = flags.earlier.clone() {
         let change = Change::Revert { app, version };
         return deploy(session, &change, &common, flags.of.deploying);
@@ -366,10 +384,20 @@ fn await_outcome(
     of: &Scheduler,
     waiting: Waiting,
 ) -> Result<Outcome, Failure> {
+    // For a single app, the number would only distract.
+    if let Some(name) = done.release.as_ref().filter(|name| name.is_new)
+        && !matches!(change, Change::PutApp { .. } | Change::PutPod { .. })
+    {
+        let project = session.shown(&name.project);
+        session.hint(format_args!("This is release {} of {project}.", name.number));
+    }
     if waiting.no_wait {
         return Ok(Outcome::Open);
     }
-    let held = wait::deployment(session, of, done, waiting)?;
+    let held = match &done.release {
+        Some(name) => release::wait(session, of, done, name, waiting)?,
+        None => wait::deployment(session, of, done, waiting)?,
+    };
     for (change, part) in change.each().iter().zip(flow::parts_of(done)) {
         if let Some(how) = &part.failed_before {
             return Err(wait::still_failed(

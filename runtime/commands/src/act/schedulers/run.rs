@@ -4,26 +4,34 @@ use super::compose::{self, ComposeFlags};
 use super::file::{File, read_bytes};
 use super::flow::{self, Intent};
 use super::once::{self, OnceFlags};
+use super::release::ReleaseFlags;
 use super::{
     Common, DeployFlags, Outcome, StartEmpty, Waiting, await_outcome, make, report, unserved, wait,
 };
 use crate::failure::{Failure, code};
 use crate::files;
 use crate::session::{API, Session, encoded};
+use crate::show::schedulers::Scheduler;
 use crate::text::plain_line;
 use crate::world::Request;
 use clap::{ArgGroup, Args};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use tepui_api::change::{Change, Done};
 use tepui_api::error::ErrorCode;
+use tepui_api::routes::change::ChangeOptions;
+use tepui_api::schedulers::releases::ReleaseOptions;
 use tepui_api::schedulers::{Api, Run};
 use tepui_compose::Scope;
 use tepui_project::{Disk, absolute};
 
 /// The maximum number of bytes shown of a run's standard error.
 const ERROR_BYTES_MAX: u64 = 1 << 20;
+
+/// The most bytes of jobs that a release records. They share one request with the file's apps.
+const RECORDED_JOBS_BYTES_MAX: usize = 256 << 10;
 
 /// The flags that apply only to a one-off command.
 const OF_COMMANDS: [&str; 9] = [
@@ -73,6 +81,8 @@ pub struct Flags {
     pub common: Common,
     #[command(flatten)]
     pub(super) compose: ComposeFlags,
+    #[command(flatten)]
+    pub(super) release: ReleaseFlags,
 }
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
@@ -95,7 +105,9 @@ fn run_file(session: &mut Session<'_, '_>, path: &Path, flags: &Flags) -> Result
     if tepui_project::is_compose(&bytes) {
         return compose::run(session, path, flags);
     }
-    if flags.compose != ComposeFlags::default() {
+    let mut others = flags.compose.clone();
+    others.project = None;
+    if others != ComposeFlags::default() {
         let text = "has no services, so the flags for Compose files do not apply: remove them";
         return Err(Failure::usage(format!("{} {text}", path.display())));
     }
@@ -142,6 +154,11 @@ fn deploy_file(
     let common = Common {
         source: (path != "-").then(|| path.display().to_string()),
         ..flags.data.added_to(&flags.common)
+    };
+    let release = release_of(session, &changes, flags);
+    let common = Common {
+        release: Some(release),
+        ..common
     };
     let mut proposals = Vec::new();
     let mut earlier = Vec::new();
@@ -201,10 +218,59 @@ fn deploy_file(
             return Err(Failure::new(code::FAILED, text));
         }
     }
+    if changes.iter().all(|one| one.api() == Api::Chronos) {
+        record_jobs(session, &changes[0], &common);
+    }
     if !waiting.no_wait {
         unserved::warn(session, &common.of, &changes, has_changed);
     }
     Ok(())
+}
+
+/// The release of a file. It records the last definition of each job.
+fn release_of(session: &mut Session<'_, '_>, changes: &[Change], flags: &Flags) -> ReleaseOptions {
+    let jobs = changes.iter().filter(|one| one.api() == Api::Chronos);
+    let by_name = BTreeMap::from_iter(jobs.filter_map(|one| Some((one.name(), one.definition()?))));
+    let mut jobs = Vec::from_iter(by_name.into_values().cloned());
+    if json!(jobs).to_string().len() > RECORDED_JOBS_BYTES_MAX {
+        session.hint(format_args!(
+            "The jobs have more than 256 KiB, so a rollback of this release will not restore them."
+        ));
+        jobs.clear();
+    }
+    ReleaseOptions {
+        project: flags.compose.project.clone().unwrap_or_default(),
+        jobs,
+        jobs_framework: flags.common.of.framework.clone().unwrap_or_default(),
+        ..flags.release.options()
+    }
+}
+
+/// Makes the release of a file that has only jobs. The app scheduler stores it.
+fn record_jobs(session: &mut Session<'_, '_>, first: &Change, common: &Common) {
+    let Some(release) = common.release.clone().filter(|one| !one.jobs.is_empty()) else {
+        return;
+    };
+    let is_wanted = !release.project.is_empty() || !release.message.is_empty();
+    let project = match release.project.as_str() {
+        "" => tepui_compose::label(first.name()),
+        named => named.into(),
+    };
+    let options = ChangeOptions {
+        release: Some(release),
+        ..ChangeOptions::default()
+    };
+    let of = Scheduler {
+        framework: None,
+        ..common.of.clone()
+    };
+    // The jobs are deployed, and neither the cluster nor the user need have anything to do with apps.
+    let recorded = flow::send::<Done>(session, &Change::PutRelease { project }, &of, options);
+    if let Err(failure) = recorded
+        && is_wanted
+    {
+        session.hint(format_args!("No release was made: {}", failure.message));
+    }
 }
 
 /// Whether a parent of one of the jobs is neither among them nor stored.

@@ -61,6 +61,13 @@ impl Watch {
         }
     }
 
+    pub fn of(session: &Session<'_, '_>, waiting: Waiting) -> Watch {
+        Watch {
+            shows_crashes: waiting.shows_crashes,
+            ..Watch::new(session.now(), waiting.timeout)
+        }
+    }
+
     /// Reads an API path, retrying during an election.
     pub fn read<T: DeserializeOwned>(
         &self,
@@ -167,13 +174,21 @@ pub fn deployment(
     done: &Done,
     waiting: Waiting,
 ) -> Result<Option<String>, Failure> {
+    watched(session, of, done, &mut Watch::of(session, waiting))
+}
+
+/// Like [`deployment`], for a command that has waited before.
+pub fn watched(
+    session: &mut Session<'_, '_>,
+    of: &Scheduler,
+    done: &Done,
+    watch: &mut Watch,
+) -> Result<Option<String>, Failure> {
     let Some(id) = &done.deployment else {
         return Ok(None);
     };
-    let mut watch = Watch::new(session.now(), waiting.timeout);
-    watch.shows_crashes = waiting.shows_crashes;
     session.around.world.follow_changes(true);
-    let ended = until_ended(session, of, id, &mut watch);
+    let ended = until_ended(session, of, id, watch);
     // What follows may need its full pause, such as the wait for the load balancers' verdict.
     session.around.world.follow_changes(false);
     if let Some(app) = ended? {
@@ -213,7 +228,7 @@ pub fn deployment(
         let failed_deployment = app.progress.failed_deployment.as_ref();
         if let Some(failed) = failed_deployment.filter(|last| last.deployment_id == *id) {
             show_failed_step(session, of, failed);
-            return Err(outcome(session, of, name, failed, &mut watch)?);
+            return Err(outcome(session, of, name, failed, watch)?);
         }
     }
     removed.map_or(Ok(()), Err)?;

@@ -11,13 +11,13 @@ use crate::rights::may_launch;
 use std::sync::Arc;
 use tepui_apps::{
     Affected, Answer, App, Change, Changed, Command, Denial, Error as Rejected, Intent, Plan,
-    Reply, Request, Services,
+    Pulls, Reply, Request, Services,
 };
 use tepui_core::access::{Action, Object, Rights};
 use tepui_core::time::Now;
 use tepui_core::wire;
 use tepui_process::access::Caller;
-use tepui_workload::{Basis, RequestKey};
+use tepui_workload::{Basis, DefaultUser, RequestKey};
 use tokio::sync::oneshot;
 
 /// What a preparation has found out, and the request that follows from it.
@@ -32,8 +32,12 @@ pub struct Author {
 }
 
 impl Author {
-    fn rights(&self) -> &Arc<Rights> {
+    pub fn rights(&self) -> &Arc<Rights> {
         &self.caller.identity().rights
+    }
+
+    pub fn default_user(&self) -> &DefaultUser {
+        &self.api.settings.config.user
     }
 
     /// Plans an intent, with all checks that applying it needs.
@@ -99,7 +103,7 @@ impl Author {
         permitted.map_err(|rejected| self.audited(rejected))?;
         if let Affected::App { id, outlines, .. } = affected {
             let object = Object::app(id.as_str());
-            let user = &self.api.settings.config.user;
+            let user = self.default_user();
             for outline in outlines {
                 may_launch(&self.caller, &object, outline, user).map_err(Rejected::Forbidden)?;
             }
@@ -178,11 +182,10 @@ fn refuse_new_settings(changed: &Changed) -> Result<(), Error> {
 
 impl Call {
     pub fn author(&self) -> Author {
-        let status = self.api.instance.status();
         Author {
             caller: self.caller.clone(),
             api: Arc::clone(&self.api),
-            has_nodes_of_0_4: status.has_nodes_before(wire::OF_0_4 + 1),
+            has_nodes_of_0_4: self.has_nodes_of_0_4(),
         }
     }
 
@@ -205,6 +208,12 @@ impl Call {
         let answer = self.api.instance.ask_prepared(prepare).await?;
         let facts = receiver.try_recv();
         Ok((facts.expect("an answer follows its preparation")?, answer))
+    }
+
+    /// Whether a node of release 0.4.0 may lead, which would drop releases and digests.
+    pub fn has_nodes_of_0_4(&self) -> bool {
+        let status = self.api.instance.status();
+        status.has_nodes_before(wire::OF_0_4 + 1)
     }
 
     /// Applies the intent that `build` makes from the scheduler's state.
@@ -245,6 +254,7 @@ impl Call {
         let build = move |services: &Services| Intent {
             wipe,
             start_empty,
+            pulls: Pulls::Forced,
             ..Intent::of(change.resolve(services, &hints), force)
         };
         let is_dry_run = self.is_dry_run()?;

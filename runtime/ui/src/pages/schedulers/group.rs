@@ -37,6 +37,8 @@ pub fn one(context: &Context<'_>) -> Result<Response, Stop> {
     let list = [("q", &*format!("{}/", view.id))];
     let mut buttons = vec![links.button("In the list", Verb::ViewApps, all, &["apps"], &list)];
     if !view.members.is_empty() {
+        let project = [("project", &*view.id)];
+        buttons.push(links.button("Releases", Verb::ViewApps, all, &["releases"], &project));
         let change = [("do", "destroy-group"), ("group", &view.id)];
         buttons.push(links.button("Destroy…", Verb::UpdateApps, all, &["change"], &change));
     }

@@ -9,6 +9,7 @@ pub mod group;
 pub mod jobs;
 pub mod log;
 pub mod queue;
+pub mod releases;
 mod volumes;
 
 use super::{Button, Frame, html};

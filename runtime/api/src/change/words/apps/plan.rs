@@ -38,6 +38,9 @@ pub struct Part {
     /// For a revert: that version without its programs, for the capacity check. Exports lack the
     /// versions that no task runs.
     pub reverted: Option<serde_json::Value>,
+    /// For the rollback of a project: the release to which it returns, unless it undoes the one in
+    /// progress.
+    pub restored: Option<u32>,
     pub settings: Vec<Setting>,
     /// The effect on each app of the deployment, in the order of its steps.
     pub effects: Vec<(String, Effect)>,
@@ -215,4 +218,5 @@ pub enum EarlierData {
 pub struct Started {
     pub deployment: String,
     pub version: String,
+    pub release: Option<crate::schedulers::releases::ReleaseName>,
 }

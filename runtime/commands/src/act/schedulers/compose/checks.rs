@@ -1,7 +1,7 @@
 //! Plans a project, and finds the Compose key behind each objection of the cluster.
 
 use super::super::Common;
-use super::super::flow::{Intent, Proposal, dry_run, rejected, request};
+use super::super::flow::{Intent, Proposal, rejected, request};
 use super::refusal;
 use crate::failure::Failure;
 use crate::session::{API, Session, refused};
@@ -36,7 +36,7 @@ pub(super) fn plan(
     common: &Common,
 ) -> Result<Proposal, Failure> {
     let path = format!("{API}change");
-    let body = request(&intent.change, &common.of, dry_run(intent.force))?;
+    let body = request(&intent.change, &common.of, common.dry_run(intent.force))?;
     let reply = session.send(&Request::new(&path, Some(&body), Some(session.timeout)))?;
     let mut answer = Vec::new();
     let read = reply.body.take(ANSWER_BYTES_MAX).read_to_end(&mut answer);

@@ -11,9 +11,9 @@ use tepui_project::{absolute, environment};
 #[group(multiple = true, requires = "file", conflicts_with_all = ["job", "words"])]
 pub struct ComposeFlags {
     /// The project's name, which is its group [default: COMPOSE_PROJECT_NAME, the file's name key,
-    /// or on a terminal the directory's name].
+    /// or on a terminal the directory's name]. For any other file, the project of its releases.
     #[arg(long, value_name = "NAME")]
-    project: Option<String>,
+    pub project: Option<String>,
     /// Publish a service at this domain, with HTTPS. May be repeated.
     #[arg(long, value_name = "[SERVICE[:PORT]=]DOMAIN")]
     domain: Vec<DomainChoice>,

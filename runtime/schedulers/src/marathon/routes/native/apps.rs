@@ -2,6 +2,7 @@
 
 mod data;
 mod order;
+mod release;
 mod remarks;
 mod report;
 
@@ -77,6 +78,7 @@ pub async fn apply(call: &Call, order: Order) -> Result<Outcome, Error> {
         started = Some(Started {
             deployment: changed.deployment.id.to_string(),
             version: changed.deployment.version.to_string(),
+            release: changed.release.as_ref().map(Into::into),
         });
     }
     let (order, plan) = report(call, order, facts).await?;
@@ -131,6 +133,7 @@ fn repeated(order: &Order, receipt: &Receipt) -> Done {
     let started = receipt.deployment.as_ref().map(|(id, version)| Started {
         deployment: id.to_string(),
         version: version.to_string(),
+        release: receipt.release.as_ref().map(Into::into),
     });
     let apps = Vec::from_iter(receipt.apps.iter().map(PathId::to_string));
     words::repeated(order, started.as_ref(), &apps)

@@ -5,6 +5,7 @@
 
 mod apps;
 mod reads;
+mod releases;
 mod routing;
 mod volumes;
 

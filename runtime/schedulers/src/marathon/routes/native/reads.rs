@@ -17,6 +17,7 @@ use tepui_api::schedulers::definitions::{
     self, ListDefinitions, ListedDefinitions, ShowDefinition,
 };
 use tepui_api::schedulers::protocol::Question;
+use tepui_api::schedulers::releases::ListReleases;
 use tepui_api::schedulers::secrets::{ListSecretUses, SecretUse, SecretUses, UserKind};
 use tepui_api::schedulers::usage::{ShowUsage, ShowVolumeUsage};
 use tepui_api::schedulers::volumes::Volumes;
@@ -40,6 +41,7 @@ pub async fn answer(call: &Call, name: &str) -> Result<Option<Response>, Error> 
         ShowAppPage::NAME => serve(call, show_app_page).await,
         ShowNotices::NAME => serve(call, show_notices).await,
         ShowGroup::NAME => serve(call, show_group).await,
+        ListReleases::NAME => serve(call, super::releases::list).await,
         ListDeployments::NAME => serve(call, list_deployments).await,
         ListDefinitions::NAME => serve(call, list_definitions).await,
         ShowDefinition::NAME => serve(call, show_definition).await,
@@ -171,10 +173,8 @@ impl Facts {
         let OneApp { context, view } = &self.app;
         let own = &view.definition.app;
         let mut deployments = self.deployments.iter().flat_map(Deployments::iter);
-        let written = Vec::from_iter(self.compared.iter().map(|one| definitions::written(one)));
-        let changes = written
-            .array_windows()
-            .map(|[new, old]| versions::changes(old, new));
+        let pairs = self.compared.array_windows();
+        let changes = pairs.map(|[new, old]| versions::between(old, new));
         let network_name = || Vec::from_iter(own.id.parts().rev()).join(".");
         AppDetail {
             app: app(context, view),
@@ -318,11 +318,17 @@ async fn list_deployments(
     };
     let caller = call.caller.clone();
     let read = call.read(move |services, now| {
-        Deployments::read(services, now, &caller, embed(), only.as_ref())
+        let fetching = super::releases::fetching(services, &caller, &question.id);
+        let all = Deployments::read(services, now, &caller, embed(), only.as_ref());
+        (all, fetching)
     });
-    let all = read.await?;
+    let (all, fetching) = read.await?;
     aside(all.size(), move || {
-        ListedDeployments::first_of(all.iter().map(|(view, apps)| Deployment::of(view, apps)))
+        let running = all.iter().map(|(view, apps)| Deployment::of(view, apps));
+        let mut listed = ListedDeployments::first_of(running);
+        listed.total += fetching.len();
+        listed.items.extend(fetching);
+        listed
     })
     .await
 }

@@ -53,6 +53,7 @@ fn change(change: &Change) -> String {
         Change::ScaleGroup(id, factor) => format!("scale {id} by {}", factor.to_f64()),
         Change::RevertGroup(id, version) => format!("revert {id} to {version}"),
         Change::Rollback(id) => format!("roll back deployment {id}"),
+        Change::RestoreRelease(id, number) => format!("roll {id} back to release {number}"),
         Change::AutoRevert(id) => format!("auto-revert deployment {id}"),
         Change::Attach { volumes, replace } => format!("attach {volumes:?} for {replace:?}"),
     }

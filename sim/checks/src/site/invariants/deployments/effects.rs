@@ -325,7 +325,9 @@ impl Effects {
                     };
                 }
             }
-            Change::AutoRevert(_) | Change::Attach { .. } => return None,
+            Change::AutoRevert(_) | Change::Attach { .. } | Change::RestoreRelease(..) => {
+                return None;
+            }
         }
         Some(())
     }

@@ -16,20 +16,25 @@ use tepui_api::change::{CHANGES_MAX, Change as Ordered};
 use tepui_api::schedulers::protocol::Order;
 use tepui_apps::{
     AppChange, Change, Command, Control, Deployment, DeploymentId, Error as Rejected, Force,
-    Intent, Mode, PathId, Services,
+    Intent, Mode, PathId, Pulls, ReleaseOrder, Services,
 };
 use tepui_core::access::Action;
 use tepui_formats::marathon::read::{self, Problems};
 
 /// An order whose definitions are read.
+#[derive(Clone)]
 pub struct ParsedOrder {
     /// Each change, with the hints about its definition.
     changes: Vec<(Parsed, Hints)>,
     force: bool,
     wipe: bool,
     start_empty: BTreeSet<PathId>,
+    /// `None` while the cluster makes no releases. The root stands for the default project.
+    release: Option<ReleaseOrder>,
+    pulls: Pulls,
 }
 
+#[derive(Clone)]
 enum Parsed {
     /// A definition of this app or pod, which need not exist.
     Put(PathId, PendingChange),
@@ -43,6 +48,9 @@ enum Parsed {
     Control(String, Control),
     Rollback(DeploymentId),
     Cancel(DeploymentId),
+    /// Holds the number of a release, if the user has chosen one.
+    RollbackProject(PathId, Option<u32>),
+    PutRelease(PathId),
 }
 
 /// What one change of an order is about.
@@ -96,13 +104,50 @@ impl ParsedOrder {
             }
         }
         let names = order.start_empty.iter().map(String::as_str);
-        let parsed = ParsedOrder {
+        let mut parsed = ParsedOrder {
+            release: Some(super::release::parse(call, &order.release).await?),
+            pulls: Pulls::Kept,
             changes,
             force: order.force,
             wipe: matches!(order.changes[0], Ordered::Destroy { wipe: true, .. }),
             start_empty: named::owners("Each entry of start_empty", names)?,
         };
+        if call.has_nodes_of_0_4() {
+            parsed.refuse_release()?;
+        } else if is_definition(&order.changes[0]) || matches!(order.changes[0], Ordered::Restart { .. }) {
+            parsed.look_up_images(call).await?;
+        }
         Ok((order, parsed))
+    }
+
+    /// Deploys as release 0.4.0 does, unless the order needs a release.
+    fn refuse_release(&mut self) -> Result<(), Error> {
+        let order = self.release.take();
+        let has_jobs = |one: &ReleaseOrder| one.jobs.is_complete() && !one.jobs.is_empty();
+        if order.is_some_and(|one| has_jobs(&one) || one.images_from.is_some())
+            || matches!(self.changes[0].0, Parsed::RollbackProject(..) | Parsed::PutRelease(_))
+        {
+            let why = "needs releases, which begin once no node runs Tepui 0.4.0. Upgrade all nodes";
+            return Err(Error::invalid_at("/", why));
+        }
+        Ok(())
+    }
+
+    /// Asks agents what the tags of the order's images mean now.
+    async fn look_up_images(&mut self, call: &Call) -> Result<(), Error> {
+        let (author, mut probe) = (call.author(), self.clone());
+        for (_, hints) in &mut probe.changes {
+            *hints = Hints::default();
+        }
+        let read = call.read(move |services, _| {
+            // The plan reports a refusal.
+            let resolved = probe.resolve(services, &author).ok()?;
+            Some(services.image_queries(&resolved.intent, author.rights()))
+        });
+        if let Some(queries) = read.await?.filter(|all| !all.is_empty()) {
+            self.pulls = Pulls::Resolved(crate::marathon::images::resolve(call, queries).await);
+        }
+        Ok(())
     }
 
     /// Runs in the scheduler's loop.
@@ -115,17 +160,47 @@ impl ParsedOrder {
             },
             wipe: self.wipe,
             start_empty: self.start_empty,
+            pulls: self.pulls,
             ..Intent::default()
         };
         let mut targets = Vec::new();
+        let mut project = None;
         for (parsed, hints) in self.changes {
             if let Parsed::OfApp(id, _) | Parsed::Revert(id, _) | Parsed::ResetDelay(id) = &parsed {
                 require_app(services, author, id)?;
             }
             let target = match parsed {
                 Parsed::Put(id, change) | Parsed::OfApp(id, change) => {
-                    intent.changes.push(change.resolve(services, &hints));
-                    Target::App(id)
+                    let change = change.resolve(services, &hints);
+                    // A definition with only an id and a version does not say what it is.
+                    if let Change::Apps { apps, .. } = &change
+                        && let [(_, AppChange::Revert(version))] = apps[..]
+                        && services.group_versions(&id).is_some()
+                    {
+                        intent.changes.push(Change::RevertGroup(id.clone(), version));
+                        Target::Group(id)
+                    } else {
+                        intent.changes.push(change);
+                        Target::App(id)
+                    }
+                }
+                Parsed::RollbackProject(id, number) => {
+                    super::release::roll_back(services, author, &id, number, &mut intent)?;
+                    if let [Change::RestoreRelease(..)] = intent.changes[..] {
+                        project = Some(id.clone());
+                    }
+                    Target::Group(id)
+                }
+                Parsed::PutRelease(id) => {
+                    project = Some(id.clone());
+                    Target::Group(id)
+                }
+                Parsed::Rollback(id) | Parsed::Cancel(id)
+                    if let Some((waiting, _)) =
+                        services.fetching_releases().find(|(one, _)| one.deployment == id) =>
+                {
+                    intent.command = Some(Command::Cancel(id));
+                    Target::Group(waiting.project.clone())
                 }
                 Parsed::OfGroup(id, change) => {
                     intent.changes.push(change);
@@ -157,6 +232,14 @@ impl ParsedOrder {
                 }
             };
             targets.push((target, hints));
+        }
+        if let Some(mut order) = self.release {
+            let named = Some(order.project.clone()).filter(|id| !id.is_root());
+            let of_definitions = ReleaseOrder::default_project(&intent.changes);
+            if let Some(id) = project.or(of_definitions.map(|usual| named.unwrap_or(usual))) {
+                order.project = id;
+                intent.release = Some(Box::new(order));
+            }
         }
         Ok(Resolved { intent, targets })
     }
@@ -204,6 +287,8 @@ fn parse(change: &Ordered, volumes: &BTreeSet<PathId>, hints: &Hints) -> Result<
             let id = existing("Group", name)?;
             Parsed::OfGroup(id.clone(), Change::DeleteGroup(id))
         }
+        Ordered::RollbackProject { to, .. } => Parsed::RollbackProject(existing("Project", name)?, *to),
+        Ordered::PutRelease { .. } => Parsed::PutRelease(valid(name)?),
         Ordered::Promote { early, .. } => control(Control::Promote { force: *early }),
         Ordered::Pause { .. } => control(Control::Pause),
         Ordered::Resume { .. } => control(Control::Resume),

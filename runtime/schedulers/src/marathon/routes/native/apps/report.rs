@@ -18,7 +18,7 @@ use tepui_api::schedulers::{FailedDeployment, GroupDetail, GroupOutline, definit
 use tepui_apps::{
     ActionKind, App, AppChange, AppDifference, AppView, Change, Changed, Command, Control,
     Definition, Deployment, DeploymentId, Effect as Planned, Error as Rejected, Intent, PathId,
-    Plan as CorePlan, Publication, RefusalReason, Services,
+    Plan as CorePlan, Publication, RefusalReason, Release, Services,
 };
 use tepui_core::time::Now;
 use tepui_process::access::Caller;
@@ -81,6 +81,8 @@ pub struct SubjectFacts {
     pub wanted: Vec<Arc<App>>,
     /// The version to which the change reverts.
     version: String,
+    /// The release to which the change returns.
+    restored: Option<Arc<Release>>,
     /// The last deployment of an app that has not recovered from its failure.
     failure: Option<FailedDeployment>,
     /// Whether a deployment that the change takes over has one of its apps.
@@ -183,6 +185,7 @@ impl Facts {
         (*control != Control::Pause).then(|| Started {
             deployment: view.deployment.id.to_string(),
             version: view.deployment.version.to_string(),
+            release: None,
         })
     }
 
@@ -387,6 +390,7 @@ impl SubjectFacts {
             view,
             wanted: Vec::new(),
             version: String::new(),
+            restored: None,
             takes_over: false,
         }
     }
@@ -402,6 +406,11 @@ impl SubjectFacts {
                 }
                 _ => {}
             },
+            Change::RestoreRelease(project, number) => {
+                self.restored = services.release(project, *number).ok().cloned();
+                let all = self.restored.iter().flat_map(|one| services.definitions_of(one));
+                self.wanted.extend(all.map(|one| Arc::clone(&one.app)));
+            }
             Change::Group { group, .. } => {
                 let mut groups = vec![group];
                 while let Some(group) = groups.pop() {
@@ -438,6 +447,9 @@ impl SubjectFacts {
             is_new: !self.exists,
             takes_over: self.takes_over,
             version: self.version.clone(),
+            restored: self.restored.as_ref().map(|one| one.number),
+            reverted: (self.restored.as_ref())
+                .and_then(|one| super::release::as_definition(one, &self.wanted)),
             uses_balancers: self.wanted.iter().any(publishes),
             ..Part::default()
         };
