@@ -4,6 +4,7 @@
 pub mod amounts;
 pub mod download;
 pub mod file_query;
+pub mod images;
 pub mod metrics;
 pub mod process;
 pub mod prometheus;
