@@ -1,5 +1,9 @@
 //! The errors that can occur when images are pulled or the image store is changed.
 
+use crate::digest::InvalidDigest;
+use std::fmt::Display;
+use tepui_process::http::images::{Cause, Failure};
+
 pub(crate) use tepui_http::excerpt;
 
 /// Why a pull or a change to the store failed. All callers that wait for a shared pull receive a
@@ -41,7 +45,13 @@ pub enum Error {
         /// What failed.
         reason: String,
     },
-    /// The image is damaged, hostile, too large, or built for another platform.
+    /// No other agent has sent a blob.
+    #[error("{0}")]
+    Copies(String),
+    /// The image is built for another platform.
+    #[error("invalid image: {0}")]
+    Platform(String),
+    /// The image is damaged, hostile or too large.
     #[error("invalid image: {0}")]
     Invalid(String),
     /// An operation on this host failed, usually on its disk.
@@ -52,6 +62,30 @@ pub enum Error {
         /// The operating system's error message, or advice on how the operator can fix the problem.
         reason: String,
     },
+}
+
+pub(crate) fn failure(cause: Cause, why: impl Display) -> Failure {
+    let message = why.to_string();
+    Failure { cause, message }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Failure {
+        let cause = match error {
+            Error::Name { .. } | Error::NotFound { .. } => Cause::Invalid,
+            Error::Platform(_) | Error::Invalid(_) => Cause::Invalid,
+            Error::Credentials(_) | Error::Denied { .. } => Cause::Denied,
+            Error::Registry { .. } | Error::Copies(_) => Cause::Unreachable,
+            Error::Storage { .. } => Cause::Storage,
+        };
+        failure(cause, error)
+    }
+}
+
+impl From<InvalidDigest> for Failure {
+    fn from(error: InvalidDigest) -> Failure {
+        failure(Cause::BadRequest, error)
+    }
 }
 
 impl Error {

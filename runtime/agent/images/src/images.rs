@@ -4,16 +4,19 @@ use crate::credentials::Credentials;
 use crate::digest::Digest;
 use crate::error::Error;
 use crate::image::Image;
+use crate::kept::Keeper;
 use crate::options::Options;
-use crate::pull::{Job, LayerLocks, Progress, Pull, PullOptions, Pulls};
+use crate::pull::{Job, LayerLocks, Progress, Pull, PullOptions, Pulls, peers};
 use crate::reference::Reference;
 use crate::registry::Trust;
 use crate::store::{Caller, Evicted, Store, StoredImage};
+use crate::uploads::Uploads;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
+use tepui_http::Http;
 use tokio::sync::Semaphore;
 
 /// The maximum number of layers that are unpacked at the same time. A higher number would slow down
@@ -25,6 +28,8 @@ pub(crate) struct Agent {
     pub(crate) options: Options,
     pub(crate) store: Arc<Store>,
     pub(crate) trust: Trust,
+    /// The client for other agents.
+    pub(crate) peers: Arc<Http>,
     pub(crate) locks: LayerLocks,
     pub(crate) unpacking: Arc<Semaphore>,
 }
@@ -34,7 +39,9 @@ pub(crate) struct Agent {
 /// All methods that are not async, except [`Images::pull`], may block on the disk.
 #[derive(Clone)]
 pub struct Images {
-    agent: Arc<Agent>,
+    pub(crate) agent: Arc<Agent>,
+    pub(crate) keeper: Arc<Keeper>,
+    pub(crate) uploads: Arc<Uploads>,
     pulls: Arc<Pulls>,
 }
 
@@ -54,15 +61,18 @@ impl Images {
     /// read.
     pub fn open(options: Options) -> Result<Images, Error> {
         let store = Store::open(&options.directory, options.size_max, options.free_min)?;
-        let agent = Agent {
+        let agent = Arc::new(Agent {
             store,
             trust: Trust::new(&options)?,
+            peers: peers::client()?,
             locks: LayerLocks::default(),
             unpacking: Arc::new(Semaphore::new(UNPACKING_MAX)),
             options,
-        };
+        });
         Ok(Images {
-            agent: Arc::new(agent),
+            keeper: Arc::new(Keeper::open(&agent)?),
+            uploads: Arc::new(Uploads::new(Arc::clone(&agent.store))),
+            agent,
             pulls: Arc::default(),
         })
     }
@@ -73,6 +83,15 @@ impl Images {
     /// # Panics
     /// If called outside a tokio runtime.
     pub fn pull(&self, reference: &Reference, options: PullOptions) -> Pull {
+        self.pulls.join(self.job(reference, options))
+    }
+
+    /// Whether [`Images::pull`] would return the image without any request.
+    pub fn is_usable(&self, reference: &Reference, options: &PullOptions) -> bool {
+        self.job(reference, options.clone()).stored().is_some()
+    }
+
+    fn job(&self, reference: &Reference, options: PullOptions) -> Job {
         let identify = |secret: Option<String>| match secret {
             Some(secret) => self.agent.store.fingerprint(secret.as_bytes()),
             None => Caller::Agent,
@@ -80,13 +99,13 @@ impl Images {
         let credentials = options.credentials.as_ref();
         let caller = identify(credentials.and_then(|all| all.secret(reference)));
         let exact_caller = identify(credentials.and_then(Credentials::all_secrets));
-        self.pulls.join(Job {
+        Job {
             agent: Arc::clone(&self.agent),
             reference: reference.clone(),
             options,
             caller,
             exact_caller,
-        })
+        }
     }
 
     /// The directory of the store.
@@ -97,7 +116,8 @@ impl Images {
     /// Whether an image with this name is on the disk. Pulling it may still require a request to
     /// the registry, to check that the caller may use it.
     pub fn has(&self, reference: &Reference) -> bool {
-        self.agent.store.named(&reference.to_string()).is_some()
+        let mut names = reference.names().into_iter();
+        names.any(|name| self.agent.store.named(&name).is_some())
     }
 
     /// Returns the image with this digest, or `None` if it is not in the agent's image store.

@@ -1,7 +1,8 @@
 //! Container images for Tepui's agents.
 //!
 //! [`Images`] pulls images from registries (Docker v2 and OCI), unpacks their layers for overlayfs
-//! and stores them until the space is needed. Mounting them is the caller's part.
+//! and stores them until the space is needed. Mounting them is the caller's part. It also keeps
+//! the blobs of the images that schedulers list, and fetches those from other agents.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), tepui_images::Error> {
@@ -22,12 +23,14 @@
 //! of all blobs and unpacked layers are verified, and archives cannot write outside their
 //! directory.
 
+mod cluster;
 mod config;
 mod credentials;
 mod digest;
 mod error;
 mod image;
 mod images;
+mod kept;
 mod layer;
 mod manifest;
 mod options;
@@ -35,7 +38,9 @@ mod pull;
 mod reference;
 mod registry;
 mod store;
+mod uploads;
 
+pub use cluster::{BlobFiles, Restoring};
 pub use config::{Command, Config, HealthCheck, command, signal_number};
 pub use credentials::{Credentials, Login};
 pub use digest::{Digest, InvalidDigest};
@@ -46,5 +51,6 @@ pub use layer::volume;
 pub use options::{Limits, Options};
 pub use pull::{LayerProgress, Progress, Pull, PullOptions, Step};
 pub use reference::Reference;
-pub use store::{Evicted, StoredImage};
+pub use store::{BlobReader, Evicted, StoredImage};
 pub use tepui_http::Timeouts;
+pub use uploads::{Appender, Uploads};

@@ -155,7 +155,7 @@ pub(crate) fn choose<'a>(
         .collect();
     let names: Vec<String> = names.into_iter().collect();
     let names = excerpt(&names.join(", "));
-    Err(invalid(format!(
+    Err(Error::Platform(format!(
         "it is not built for linux/{architecture}, only for: {names}"
     )))
 }
@@ -199,7 +199,7 @@ pub(crate) fn parse_config(
     if other(&document.os, "linux") || other(&document.architecture, architecture) {
         let os = excerpt(&document.os);
         let built_for = excerpt(&document.architecture);
-        return Err(invalid(format!(
+        return Err(Error::Platform(format!(
             "it is built for {os}/{built_for}, not for linux/{architecture}"
         )));
     }

@@ -4,6 +4,7 @@ use crate::digest::Digest;
 use crate::error::{Error, excerpt};
 use std::fmt;
 use std::str::FromStr;
+use tepui_core::access::CLUSTER_REGISTRY;
 
 const NAME_LENGTH_MAX: usize = 255;
 const TAG_LENGTH_MAX: usize = 128;
@@ -48,6 +49,28 @@ impl Reference {
     /// The digest, if the name has one.
     pub fn digest(&self) -> Option<Digest> {
         self.digest
+    }
+
+    /// The name of the image with this digest in the same repository, without a tag.
+    #[must_use]
+    pub fn pinned(&self, digest: Digest) -> Reference {
+        Reference {
+            tag: None,
+            digest: Some(digest),
+            ..self.clone()
+        }
+    }
+
+    /// Whether the image was pushed to the cluster, so that no registry has it.
+    pub fn is_pushed(&self) -> bool {
+        self.host == CLUSTER_REGISTRY
+    }
+
+    /// The names under which the store may have the image. A tag beside a digest has no effect.
+    pub(crate) fn names(&self) -> Vec<String> {
+        let pinned = self.digest.map(|digest| self.pinned(digest));
+        let names = std::iter::once(self).chain(&pinned);
+        names.map(Reference::to_string).collect()
     }
 
     /// The host that serves the registry, with an optional port.

@@ -23,6 +23,7 @@ use tepui_docker::Logins;
 use tepui_http::BlockedAddresses;
 use tepui_images::{Credentials, Options, Reference};
 use tepui_isolation::network::{AddressRange, Networks, Settings};
+use tepui_process::net::find::Masters;
 
 const USUAL_SOCKET: &str = "/var/run/docker.sock";
 const USUAL_PLUGINS: &str = "/usr/lib/cni:/opt/cni/bin";
@@ -172,6 +173,7 @@ impl ContainerFlags {
         work_dir: &WorkDir,
         disk: &DiskFlags,
         blocked: &BlockedAddresses,
+        masters: &Masters,
     ) -> Result<(Roots, Missing), String> {
         let registry = self.docker_registry.clone().unwrap_or_default();
         let references = |flag: &str, names: &[String]| {
@@ -212,10 +214,13 @@ impl ContainerFlags {
                 ..Options::new(directory)
             }
         });
-        let roots = Roots::open(options, work_dir, kept, registry);
+        let roots = Roots::open(options, work_dir, kept, registry, masters.clone());
         match roots.images() {
             _ if ahead.is_empty() => {}
-            Ok(images) => drop(tepui_spawn::spawn(pull_ahead(images.clone(), ahead))),
+            Ok(_) => drop(tepui_spawn::spawn(pull_ahead(
+                roots.clone(),
+                self.pull_images.clone(),
+            ))),
             Err(why) => tracing::warn!("--pull_images has no effect: {why}"),
         }
         let images = roots.images().err();

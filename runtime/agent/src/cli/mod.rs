@@ -317,7 +317,7 @@ impl Flags {
         let isolation = flags.isolation(&self.containers, work_dir, &run_dir, privacy.hidden);
         let roots = self
             .containers
-            .roots(&isolation, work_dir, &self.disk, &blocked);
+            .roots(&isolation, work_dir, &self.disk, &blocked, &self.master);
         let (roots, missing) = roots.map_err(Failure::usage)?;
         let fence = host_services::fence(&isolation, &reaper);
         let docker = match fence {

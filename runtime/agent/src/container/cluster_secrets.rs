@@ -45,9 +45,11 @@ impl Containers {
     ) -> Result<v1::TaskInfo, String> {
         let mut described = kind::described(task)?;
         let task_id = Some(&task.task_id);
+        let login = pull_secret(&mut described.container).and_then(|own| own.reference.clone());
         if self.resolve(launch, task_id, &mut described, stop).await? {
             check_variables(described.command.as_ref())?;
         }
+        name_pull_secret(&mut described.container, login);
         sealed::open(&mut described)?;
         Ok(described)
     }
@@ -90,9 +92,11 @@ impl Containers {
         let Ok(mut executor) = kind::described_executor(launch) else {
             return Ok(Kind::of(launch));
         };
+        let login = pull_secret(&mut executor.container).and_then(|own| own.reference.clone());
         if self.resolve(launch, None, &mut executor, stop).await? {
             check_variables(executor.command.as_ref())?;
         }
+        name_pull_secret(&mut executor.container, login);
         Ok(Kind::of_executor(launch, Ok(executor)))
     }
 
@@ -168,6 +172,22 @@ impl Containers {
             }
             tokio::time::sleep(PAUSE).await;
         }
+    }
+}
+
+fn pull_secret(container: &mut Option<Box<v1::ContainerInfo>>) -> Option<&mut v1::Secret> {
+    let image = container.as_mut()?.mesos.as_mut()?.image.as_mut()?;
+    image.docker.as_mut()?.config.as_mut()
+}
+
+/// Gives the pull secret its name back, beside its value. The cluster keeps its copies of a private
+/// image under that name.
+fn name_pull_secret(
+    container: &mut Option<Box<v1::ContainerInfo>>,
+    name: Option<v1::secret::Reference>,
+) {
+    if let Some(secret) = pull_secret(container) {
+        secret.reference = name;
     }
 }
 

@@ -131,6 +131,19 @@ impl Docker {
 }
 
 impl Containers {
+    /// Checks that a task of the type `DOCKER` would now run in Docker Engine.
+    ///
+    /// # Errors
+    /// The reason why it would not.
+    pub(crate) fn engine_takes_tasks(&self) -> Result<(), String> {
+        match &self.settings().docker {
+            Some(docker) if docker.takes_tasks => docker.reach(),
+            _ => Err(String::from(
+                "the agent lacks --containerizers=docker,mesos",
+            )),
+        }
+    }
+
     /// The fallback when there is no Docker Engine: the same image in one of the agent's own
     /// containers. `None` if the engine is available.
     ///
@@ -143,13 +156,7 @@ impl Containers {
         if docker.is_some_and(|docker| docker.may_have_started(id)) {
             return Ok(None);
         }
-        let reached = match docker {
-            Some(docker) if docker.takes_tasks => docker.reach(),
-            _ => Err(String::from(
-                "the agent lacks --containerizers=docker,mesos",
-            )),
-        };
-        let Err(why) = reached else {
+        let Err(why) = self.engine_takes_tasks() else {
             return Ok(None);
         };
         substitute::is_possible(&self.settings().missing, &why)?;
@@ -205,6 +212,12 @@ impl Containers {
                 let _ = tokio::time::timeout(RESUME_PAUSE * RESUME_TRIES, is_back).await;
             } else {
                 if let Ok(image) = container.image().parse::<Reference>() {
+                    if image.is_pushed() {
+                        return Err(format!(
+                            "Docker Engine cannot run {image}, because only the cluster has this \
+                             image: use a container of the type MESOS, or push it to a registry"
+                        ));
+                    }
                     let checked = self.settings().fetcher.check_server(image.host()).await;
                     checked.map_err(|reason| format!("cannot pull {image}: {reason}"))?;
                 }

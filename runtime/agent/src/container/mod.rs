@@ -36,6 +36,7 @@ pub mod isolation;
 pub mod kind;
 pub mod launch;
 pub mod libmesos;
+mod locate;
 pub mod metadata;
 mod mounts;
 pub mod name_servers;

@@ -1,6 +1,7 @@
 //! The agent's default registry, the images that it pulls before tasks need them, and the logins
 //! that tasks fetch.
 
+use super::roots::Roots;
 use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
 use rustix::io::Errno;
 use std::fs::File;
@@ -8,7 +9,7 @@ use std::io::{self, Read, Write};
 use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
-use tepui_images::{Credentials, Images, PullOptions, Reference};
+use tepui_images::{Credentials, PullOptions, Reference};
 
 /// How many times to try pre-pulling an image. The pauses double, and add up to 17 minutes.
 const TRIES_MAX: u32 = 11;
@@ -80,8 +81,9 @@ impl FromStr for DefaultRegistry {
             is_plain: plain.is_some(),
         };
         match registry.reference("image") {
-            Ok(_) => Ok(registry),
-            Err(_) => Err(InvalidRegistry),
+            // The masters check the permission for a pushed image by the host in its name.
+            Ok(reference) if !reference.is_pushed() => Ok(registry),
+            _ => Err(InvalidRegistry),
         }
     }
 }
@@ -107,13 +109,16 @@ impl DefaultRegistry {
 }
 
 /// Pulls images one at a time, and prevents their eviction. Never returns.
-pub async fn pull_ahead(images: Images, mut missing: Vec<Reference>) {
+pub async fn pull_ahead(roots: Roots, mut missing: Vec<String>) {
     // Holding an `Image` prevents its eviction.
     let mut held = Vec::new();
     for tries in 1..=TRIES_MAX {
         for reference in std::mem::take(&mut missing) {
-            let pull = images.pull(&reference, PullOptions::default());
-            match pull.image().await {
+            let pulled = match roots.start_pull(&reference, PullOptions::default()).await {
+                Ok(pull) => pull.image().await.map_err(|error| error.to_string()),
+                Err(why) => Err(why),
+            };
+            match pulled {
                 Ok(image) => {
                     tracing::info!("--pull_images: {reference} is ready");
                     held.push(image);

@@ -2,6 +2,7 @@
 
 use super::directory::open_directory;
 use super::disk::trash::discard;
+use super::locate;
 use super::registry::DefaultRegistry;
 use super::sandbox::WorkDir;
 use super::stop::{DESTROYED, Stop};
@@ -12,9 +13,11 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, chown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tepui_images::{Credentials, Image, Images, Options, PullOptions, Reference, Step};
+use tepui_images::{Credentials, Image, Images, Options, Pull, PullOptions, Reference, Step};
 use tepui_isolation::spec::{IdMap, Root};
+use tepui_mesos::secrets::name_of;
 use tepui_mesos::v1;
+use tepui_process::net::find::Masters;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep_until};
 
@@ -40,6 +43,7 @@ pub struct Roots {
     /// Images that are never deleted.
     kept: Vec<Reference>,
     registry: DefaultRegistry,
+    masters: Masters,
 }
 
 /// The root file system of one container.
@@ -67,6 +71,7 @@ impl Roots {
         work_dir: &WorkDir,
         kept: Vec<Reference>,
         registry: DefaultRegistry,
+        masters: Masters,
     ) -> Roots {
         let directory = work_dir.root().join("meta/roots");
         let images = options.and_then(|options| {
@@ -83,6 +88,7 @@ impl Roots {
             trash: work_dir.trash(),
             kept,
             registry,
+            masters,
         }
     }
 
@@ -91,7 +97,25 @@ impl Roots {
     /// # Errors
     /// If it is not a Docker image, or its name is invalid.
     pub(crate) fn reference_of(&self, image: &v1::Image) -> Result<Reference, String> {
-        self.registry.reference(image_name(image)?)
+        self.reference(image_name(image)?)
+    }
+
+    /// The full name of the image `name`.
+    ///
+    /// # Errors
+    /// If the name is invalid.
+    pub(crate) fn reference(&self, name: &str) -> Result<Reference, String> {
+        self.registry.reference(name)
+    }
+
+    /// Starts to pull an image, from other agents if the cluster has it.
+    pub(super) async fn start_pull(
+        &self,
+        name: &str,
+        options: PullOptions,
+    ) -> Result<Pull, String> {
+        let reference = self.reference(name)?;
+        locate::pull(self.images()?, &self.masters, name, &reference, options).await
     }
 
     /// The store of images.
@@ -167,14 +191,18 @@ impl Roots {
         stop: &Stop,
     ) -> Result<Image, String> {
         let name = image_name(wanted)?;
-        let reference = self.registry.reference(name)?;
+        let secret = wanted.docker.as_ref().and_then(|own| own.config.as_ref());
         let options = PullOptions {
             credentials,
             refresh: wanted.cached == Some(false),
+            login: secret.and_then(|own| own.reference.as_ref()).map(name_of),
+            copies: None,
         };
-        let images = self.images()?;
         Handle::current().block_on(async {
-            let pull = images.pull(&reference, options);
+            let pull = tokio::select! {
+                pull = self.start_pull(name, options) => pull?,
+                () = stop.requested() => return Err(String::from(DESTROYED)),
+            };
             let mut progress = pull.progress();
             let mut image = std::pin::pin!(pull.image());
             let mut ready = None;

@@ -6,6 +6,7 @@ mod containers;
 mod convert;
 pub mod executor;
 mod files;
+mod images;
 mod lists;
 mod metrics;
 mod model;
@@ -156,6 +157,7 @@ fn routes(agent: &AgentHttp, executors: &ExecutorApi) -> Routes {
         .route(volumes::IMPORT, put(volumes::import))
         .merge(volumes::exchange::routes())
         .merge(volumes::backups::routes())
+        .merge(images::routes())
         .route("/metrics", get(metrics::for_prometheus))
         .route("/metrics/snapshot", get(metrics::snapshot))
         .route("/metrics/snapshot.json", get(metrics::snapshot))

@@ -42,7 +42,7 @@ pub(super) fn of_route(head: &Parts) -> Option<Need> {
         super::volumes::PATH | super::volumes::IMPORT | super::volumes::exchange::PATH => {
             Need::Partly(Action::ManageData)
         }
-        _ => return super::volumes::backups::need(head),
+        _ => return super::volumes::backups::need(head).or_else(|| super::images::need(head)),
     })
 }
 

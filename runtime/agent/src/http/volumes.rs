@@ -13,7 +13,7 @@ pub(super) mod exchange;
 mod export;
 mod fill;
 mod loading;
-mod place;
+pub(super) mod place;
 mod reading;
 mod upload;
 

@@ -15,7 +15,8 @@ pub const RESOLVE: &str = "/images/resolve";
 /// `PUT` a [`Keep`], and get a [`Kept`].
 pub const KEPT: &str = "/images/kept";
 /// `GET` or `HEAD` `BLOBS/DIGEST`. One range of bytes is supported. If the blob turns out to be
-/// damaged, the response ends before its `Content-Length`.
+/// damaged, the response ends before its `Content-Length`. For the blob of an image that was not
+/// pushed, add `?registry=HOST`.
 pub const BLOBS: &str = "/images/blobs";
 /// The upload `UPLOADS/ID`. The caller chooses the id: 1 to 64 letters, digits and hyphens.
 ///
@@ -195,7 +196,8 @@ pub struct Details {
     /// The blobs that the agent must have besides those of its own platform. For a pushed image,
     /// these are all blobs of all platforms.
     pub blobs: Vec<Blob>,
-    /// The `host:port` of agents that have copies, or will have them soon.
+    /// The `host:port` of agents that have copies. Unless it is empty, the caller vouches that a
+    /// registry has already accepted this image's login.
     pub sources: Vec<String>,
     /// Whether the image's registry is asked for what no source has.
     pub may_use_origin: bool,

@@ -1,7 +1,9 @@
 //! Downloads a blob. Interrupted downloads are resumed, even after an agent restart.
 
 use super::layers::{LayerLock, Reporter};
-use super::resolve::Layer;
+use super::peers::Patience;
+use super::resolve::Blob;
+use super::sources::{Failures, Sources, Way};
 use crate::digest::{Digest, Hasher};
 use crate::error::Error;
 use crate::images::Agent;
@@ -12,6 +14,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
+use tepui_http::Response;
 use tepui_spawn::spawn_blocking;
 use tokio::time::sleep;
 
@@ -104,31 +107,92 @@ impl Partial {
     }
 }
 
-/// Downloads a blob and verifies its digest.
+/// Downloads a blob from the first source that has it, and verifies its digest.
 pub(super) async fn download(
-    agent: &Agent,
-    client: &Client,
-    layer: &Layer,
+    sources: &Sources,
+    blob: &Blob,
     lock: &LayerLock,
     reporter: &Reporter,
 ) -> Result<File, Error> {
+    let mut failures = Failures::default();
+    for way in sources.ways() {
+        let downloaded = match way {
+            Way::Peers(patience) => from_peers(sources, *patience, blob, lock, reporter).await,
+            Way::Origin => from_origin(sources, blob, lock, reporter).await,
+        };
+        match downloaded {
+            Ok(file) => return Ok(file),
+            Err(error) => failures.add(error)?,
+        }
+    }
+    Err(failures.into_error())
+}
+
+async fn open(sources: &Sources, blob: &Blob, lock: &LayerLock) -> Result<Partial, Error> {
+    let store = Arc::clone(&sources.agent.store);
+    let path = store.download_path(&sources.key(&blob.digest));
+    let size = blob.size;
+    let lock = Arc::clone(lock);
+    let partial = spawn_blocking(move || Partial::open(path, size, store, lock)).await;
+    partial.map_err(Error::storage("open a download"))?
+}
+
+async fn from_peers(
+    sources: &Sources,
+    patience: Patience,
+    blob: &Blob,
+    lock: &LayerLock,
+    reporter: &Reporter,
+) -> Result<File, Error> {
+    let mut failed = Vec::new();
     loop {
-        let path = agent.store.download_path(&layer.diff_id, &layer.blob);
-        let size = layer.size;
-        let store = Arc::clone(&agent.store);
-        let lock = Arc::clone(lock);
-        let partial = spawn_blocking(move || Partial::open(path, size, store, lock)).await;
-        let partial = partial.map_err(Error::storage("open a download"))??;
+        let mut partial = open(sources, blob, lock).await?;
+        let start = partial.length;
+        if start < blob.size || start == 0 {
+            let peers = &sources.peers;
+            let request = peers.request(&blob.digest, start, patience, &mut failed);
+            let (address, response) = request.await?;
+            let failure;
+            (partial, failure) = transfer(response, blob, partial, reporter).await?;
+            if let Some(failure) = failure {
+                let why = match failure.error {
+                    Error::Registry { reason, .. } => reason,
+                    other => other.to_string(),
+                };
+                failed.push((address, why));
+                continue;
+            }
+            // This matters only if the digest turns out wrong. An agent that has sent just the end
+            // gets another attempt, because the damage may be in the start.
+            if start == 0 {
+                failed.push((address, String::from("its copy is damaged")));
+            }
+        }
+        if let Ok(file) = partial.finish(&blob.digest)? {
+            return Ok(file);
+        }
+    }
+}
+
+async fn from_origin(
+    sources: &Sources,
+    layer: &Blob,
+    lock: &LayerLock,
+    reporter: &Reporter,
+) -> Result<File, Error> {
+    let client = sources.origin().await?;
+    loop {
+        let partial = open(sources, layer, lock).await?;
         let continued = partial.length > 0;
         reporter.received(partial.length);
-        let partial = receive(agent, client, layer, partial, reporter).await?;
-        match partial.finish(&layer.blob)? {
+        let partial = receive(&sources.agent, client, layer, partial, reporter).await?;
+        match partial.finish(&layer.digest)? {
             Ok(file) => return Ok(file),
             // A crash of the host may have damaged the resumed part. The file is deleted now, so
             // the next attempt starts from zero.
             Err(_) if continued => {}
             Err(digest) => {
-                let blob = layer.blob;
+                let blob = layer.digest;
                 let reason = format!("the registry sent bytes with the digest {digest} for {blob}");
                 return Err(Error::Invalid(reason));
             }
@@ -141,7 +205,7 @@ pub(super) async fn download(
 async fn receive(
     agent: &Agent,
     client: &Client,
-    layer: &Layer,
+    layer: &Blob,
     mut partial: Partial,
     reporter: &Reporter,
 ) -> Result<Partial, Error> {
@@ -149,7 +213,10 @@ async fn receive(
     while partial.length < layer.size {
         let before = partial.length;
         let failure;
-        (partial, failure) = transfer(client, layer, partial, reporter).await?;
+        (partial, failure) = match client.blob(&layer.digest, before).await {
+            Ok(response) => transfer(response, layer, partial, reporter).await?,
+            Err(failure) => (partial, Some(failure)),
+        };
         let Some(failure) = failure else {
             continue;
         };
@@ -165,18 +232,14 @@ async fn receive(
     Ok(partial)
 }
 
-/// Requests the rest of a layer from the registry once, and appends the received bytes to
-/// `partial`. Returns `partial` and, if the transfer stopped early, the reason.
+/// Appends the bytes of a response to `partial`. Returns `partial` and, if the transfer stopped
+/// early, the reason.
 async fn transfer(
-    client: &Client,
-    layer: &Layer,
+    mut response: Response,
+    layer: &Blob,
     mut partial: Partial,
     reporter: &Reporter,
 ) -> Result<(Partial, Option<Failure>), Error> {
-    let mut response = match client.blob(&layer.blob, partial.length).await {
-        Ok(response) => response,
-        Err(failure) => return Ok((partial, Some(failure))),
-    };
     let start = match response.first_byte() {
         Some(start) if start <= partial.length => start,
         _ => {

@@ -1,95 +1,120 @@
 //! Resolves an image name to its configuration and layers.
 
+use super::sources::{Document, Sources, check};
 use crate::config::Config;
 use crate::digest::Digest;
 use crate::error::Error;
 use crate::manifest::{Descriptor, Manifest, choose, host_architecture, parse_config};
 use crate::options::Limits;
-use crate::reference::Reference;
-use crate::registry::Client;
 use crate::store::without_repetition;
 
 /// The maximum number of indexes and manifests to fetch for one image. An index may list further
 /// indexes.
 const DOCUMENTS_MAX: usize = 4;
 
-/// A layer as the manifest and the configuration describe it.
+/// A blob of an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Layer {
-    /// The digest of the compressed blob.
-    pub(super) blob: Digest,
+pub(crate) struct Blob {
+    pub(crate) digest: Digest,
     /// The size of the blob in bytes.
-    pub(super) size: u64,
-    /// The digest of the uncompressed archive.
-    pub(super) diff_id: Digest,
+    pub(crate) size: u64,
+    /// For a layer that is to be unpacked: the digest of the uncompressed archive.
+    pub(super) diff_id: Option<Digest>,
 }
 
-/// An image in a registry.
-pub(super) struct Resolved {
-    pub(super) digest: Digest,
-    pub(super) config: Config,
+impl Blob {
+    /// A blob that is not to be unpacked.
+    pub(super) fn packed(digest: Digest, size: u64) -> Blob {
+        Blob {
+            digest,
+            size,
+            diff_id: None,
+        }
+    }
+}
+
+/// An image for this host's platform.
+pub(crate) struct Resolved {
+    pub(crate) digest: Digest,
+    pub(crate) config: Config,
+    /// The indexes, the manifest and the configuration.
+    pub(crate) documents: Vec<Blob>,
     /// The image's layers, lowest first, without duplicates.
-    pub(super) layers: Vec<Layer>,
+    pub(crate) layers: Vec<Blob>,
 }
 
-pub(super) async fn resolve(
-    client: &Client,
-    reference: &Reference,
-    limits: &Limits,
-) -> Result<Resolved, Error> {
-    let mut expected = reference.digest();
-    let mut target = reference.target();
-    let mut first = None;
-    for _ in 0..DOCUMENTS_MAX {
-        let text = client.manifest(&target).await?;
-        let digest = check("manifest", &text, expected)?;
-        let named = *first.get_or_insert(digest);
+impl Resolved {
+    pub(super) fn diff_ids(&self) -> Vec<Digest> {
+        self.layers.iter().filter_map(|one| one.diff_id).collect()
+    }
+}
+
+pub(crate) async fn resolve(sources: &Sources) -> Result<Resolved, Error> {
+    let mut text = named(sources).await?;
+    let mut documents = Vec::new();
+    loop {
+        documents.push(Blob::packed(Digest::of(&text), text.len() as u64));
         match Manifest::parse(&text)? {
+            Manifest::Index(_) if documents.len() == DOCUMENTS_MAX => {
+                let reason = String::from("its indexes are nested too deeply");
+                return Err(Error::Invalid(reason));
+            }
             Manifest::Index(manifests) => {
                 let chosen = choose(&manifests, host_architecture())?.digest;
-                expected = Some(chosen);
-                target = chosen.to_string();
+                text = sources.document(chosen, Document::Manifest).await?;
             }
             Manifest::Image { config, layers } => {
-                let (config, diff_ids) = configuration(client, &config, layers.len()).await?;
+                let bytes = usize::try_from(config.size).unwrap_or(usize::MAX);
+                let kind = Document::Configuration { bytes };
+                let text = sources.document(config.digest, kind).await?;
+                documents.push(Blob::packed(config.digest, text.len() as u64));
+                let (config, diff_ids) = parse_config(&text, layers.len(), host_architecture())?;
                 return Ok(Resolved {
-                    digest: named,
+                    digest: documents[0].digest,
                     config,
-                    layers: pair(layers, diff_ids, limits)?,
+                    documents,
+                    layers: pair(layers, diff_ids, &sources.agent.options.limits)?,
                 });
             }
         }
     }
-    Err(Error::Invalid(
-        "its indexes are nested too deeply".to_owned(),
-    ))
 }
 
-async fn configuration(
-    client: &Client,
-    config: &Descriptor,
-    layers: usize,
-) -> Result<(Config, Vec<Digest>), Error> {
-    let size = usize::try_from(config.size).unwrap_or(usize::MAX);
-    let text = client.small_blob(&config.digest, size).await?;
-    check("configuration", &text, Some(config.digest))?;
-    parse_config(&text, layers, host_architecture())
+/// The manifest or the index that the image's name means.
+async fn named(sources: &Sources) -> Result<Vec<u8>, Error> {
+    let expected = sources.reference.digest();
+    if let (true, Some(digest)) = (sources.is_permitted, expected) {
+        return sources.document(digest, Document::Manifest).await;
+    }
+    let client = sources.origin().await?;
+    let target = sources.reference.target();
+    // This request does not count towards a registry's pull limits.
+    if sources.keeps_blobs
+        && let Some(digest) = client.current_digest(&target).await?
+        && expected.is_none_or(|expected| expected == digest)
+        && let Some(text) = sources.stored(digest).await
+    {
+        return Ok(text);
+    }
+    let text = client.manifest(&target).await?;
+    if let Some(expected) = expected {
+        check("manifest", &text, expected)?;
+    }
+    sources.keep(text).await
 }
 
 fn pair(
     layers: Vec<Descriptor>,
     diff_ids: Vec<Digest>,
     limits: &Limits,
-) -> Result<Vec<Layer>, Error> {
-    let layers = layers
-        .into_iter()
-        .zip(diff_ids)
-        .map(|(layer, diff_id)| Layer {
-            blob: layer.digest,
-            size: layer.size,
-            diff_id,
-        });
-    let layers = without_repetition(layers.collect(), |layer: &Layer| layer.diff_id);
+) -> Result<Vec<Blob>, Error> {
+    let pairs = Vec::from_iter(layers.into_iter().zip(diff_ids));
+    let pairs = without_repetition(pairs, |(_, diff_id)| *diff_id);
+    let layers = Vec::from_iter(pairs.into_iter().map(|(layer, diff_id)| Blob {
+        digest: layer.digest,
+        size: layer.size,
+        diff_id: Some(diff_id),
+    }));
     let size = layers
         .iter()
         .fold(0, |sum: u64, layer| sum.saturating_add(layer.size));
@@ -99,14 +124,4 @@ fn pair(
         return Err(Error::Invalid(reason));
     }
     Ok(layers)
-}
-
-fn check(what: &str, text: &[u8], expected: Option<Digest>) -> Result<Digest, Error> {
-    let digest = Digest::of(text);
-    match expected {
-        Some(expected) if expected != digest => Err(Error::Invalid(format!(
-            "the registry sent a {what} with the digest {digest} for {expected}"
-        ))),
-        _ => Ok(digest),
-    }
 }

@@ -10,9 +10,9 @@ use std::sync::{Arc, Weak};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
-/// Identifies the pulls that can be shared: the image reference, the caller, and
-/// [`PullOptions::refresh`](super::PullOptions::refresh).
-type Key = (String, Caller, bool);
+/// Identifies the pulls that can be shared: the image reference, the caller, the name of its pull
+/// secret, [`PullOptions::refresh`](super::PullOptions::refresh), and whether there are copies.
+type Key = (String, Caller, Option<String>, bool, bool);
 type Outcome = Option<Result<Image, Error>>;
 
 /// An image that is being pulled.
@@ -71,7 +71,9 @@ impl Pulls {
         let key = (
             job.reference.to_string(),
             job.exact_caller.clone(),
+            job.options.login.clone(),
             job.options.refresh,
+            job.options.copies.is_some(),
         );
         let mut pulls = self.running.lock();
         let alive = |running: &Weak<Running>| {

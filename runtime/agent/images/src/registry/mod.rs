@@ -35,7 +35,7 @@ const REDIRECTS_MAX: usize = 10;
 /// The maximum number of tokens that one pull caches.
 const ACCESSES_MAX: usize = 16;
 /// How many times to try a registry request that has a small response, before giving up.
-const ATTEMPTS: u32 = 4;
+pub(crate) const ATTEMPTS: u32 = 4;
 
 /// Sends the requests of one pull.
 pub(crate) struct Client {
@@ -49,6 +49,8 @@ pub(crate) struct Client {
     /// The credentials for other registries that this one redirects to.
     credentials: Credentials,
     has_used_other_login: AtomicBool,
+    /// See [`ATTEMPTS`].
+    attempts: u32,
     /// The cached authorization for each server and repository. It stays locked while a new token
     /// is requested, so that parallel downloads share that token.
     accesses: Mutex<BTreeMap<Place, Access>>,
@@ -74,6 +76,7 @@ impl Client {
         trust: &Trust,
         reference: &Reference,
         credentials: Credentials,
+        attempts: u32,
     ) -> Result<Client, Error> {
         let base = Url::new(true, reference.endpoint(), "")
             .map_err(|error| Error::Invalid(error.to_string()))?;
@@ -86,6 +89,7 @@ impl Client {
             login: credentials.login(reference).await?,
             credentials,
             has_used_other_login: AtomicBool::new(false),
+            attempts,
             accesses: Mutex::default(),
         };
         let plain = Url::new(false, reference.endpoint(), "/v2/")
@@ -154,7 +158,7 @@ impl Client {
     /// further attempt will be made.
     async fn pause(&self, failures: &mut u32, failure: Failure) -> Result<(), Error> {
         *failures += 1;
-        if !failure.temporary || *failures >= ATTEMPTS {
+        if !failure.temporary || *failures >= self.attempts {
             return Err(failure.error);
         }
         sleep(self.http.timeouts().pause(*failures, failure.delay)).await;

@@ -31,12 +31,14 @@ struct Choice {
 }
 
 impl Store {
-    /// Deletes all images that are neither in use nor `excluded`.
+    /// Deletes all images that are neither in use, listed nor `excluded`.
     pub(crate) fn prune(&self, excluded: &BTreeSet<Digest>) -> Result<Evicted, Error> {
-        self.evict(excluded, u64::MAX)
+        let listed = self.index.lock().listed_images.clone();
+        self.evict(&(excluded | &listed), u64::MAX)
     }
 
-    /// Deletes the images that were not used since `idle_since` and are not `excluded`.
+    /// Deletes the images that were not used since `idle_since` and are neither listed nor
+    /// `excluded`.
     pub(crate) fn prune_idle(
         &self,
         excluded: &BTreeSet<Digest>,
@@ -51,7 +53,7 @@ impl Store {
         if kept.len() == index.images.len() {
             return Ok(Evicted::default());
         }
-        kept.extend(excluded);
+        kept.extend(excluded.iter().chain(&index.listed_images));
         let choice = choose(&index, &kept, u64::MAX);
         self.delete_chosen(index, choice)
     }
@@ -61,6 +63,11 @@ impl Store {
     pub(crate) fn tidy(&self) -> Result<Evicted, Error> {
         self.remove_downloads(&self.index.lock(), 0);
         self.make_room(0)
+    }
+
+    /// Deletes the blobs that nothing has needed for long, and returns their size.
+    pub(crate) fn collect_blobs(&self) -> u64 {
+        self.remove_blobs(&self.index.lock(), 0)
     }
 
     /// Evicts images until `bytes` more bytes fit on the disk and within the store's size limit.
@@ -102,7 +109,7 @@ impl Store {
         Ok(evicted)
     }
 
-    fn free_bytes(&self) -> Result<u64, Error> {
+    pub(crate) fn free_bytes(&self) -> Result<u64, Error> {
         let disk =
             rustix::fs::statvfs(&self.directory).map_err(Error::storage("look at the disk"))?;
         Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
@@ -112,14 +119,15 @@ impl Store {
     /// none is left.
     pub(crate) fn evict(&self, excluded: &BTreeSet<Digest>, wanted: u64) -> Result<Evicted, Error> {
         let index = self.index.lock();
-        let downloads = self.remove_downloads(&index, wanted);
-        let wanted = wanted.saturating_sub(downloads);
+        let mut freed = self.remove_downloads(&index, wanted);
+        freed += self.remove_blobs(&index, wanted.saturating_sub(freed));
+        let wanted = wanted.saturating_sub(freed);
         if wanted == 0 {
             return Ok(Evicted::default());
         }
         let choice = choose(&index, excluded, wanted);
         let mut evicted = self.delete_chosen(index, choice)?;
-        evicted.bytes += downloads;
+        evicted.bytes += freed;
         Ok(evicted)
     }
 
@@ -178,10 +186,8 @@ impl Store {
         };
         for entry in entries.flatten() {
             let name = entry.file_name();
-            let layer = name
-                .to_str()
-                .and_then(|name| Digest::from_hex(name.split('-').next()?));
-            if layer.is_some_and(|layer| in_use.contains(&layer)) {
+            let key = name.to_str().and_then(Digest::from_hex);
+            if key.is_some_and(|key| in_use.contains(&key)) {
                 continue;
             }
             let Ok(metadata) = entry.metadata() else {
@@ -226,7 +232,8 @@ fn choose(index: &Index, excluded: &BTreeSet<Digest>, wanted: u64) -> Choice {
         .values()
         .filter(|(image, _)| !runs(&image.layers) && !excluded.contains(&image.digest))
         .collect();
-    unused.sort_by_key(|(image, used)| (*used, image.digest));
+    let is_listed = |digest| index.listed_images.contains(digest);
+    unused.sort_by_key(|(image, used)| (is_listed(&image.digest), *used, image.digest));
     for (image, _) in unused {
         if choice.bytes >= wanted {
             break;

@@ -47,7 +47,11 @@ pub(super) struct Index {
     pub(super) references: BTreeMap<String, ReferenceRecord>,
     pub(super) layers: BTreeMap<Digest, LayerRecord>,
     pub(super) leases: BTreeMap<String, LeaseRecord>,
-    /// How many [`super::Hold`]s there are for a layer.
+    /// The keys of the blobs that the schedulers' lists need.
+    pub(super) listed_blobs: BTreeSet<Digest>,
+    /// The images in those lists. They are evicted only if the disk is full, and last.
+    pub(super) listed_images: BTreeSet<Digest>,
+    /// How many [`super::Hold`]s there are for a layer, a blob or a download.
     holds: BTreeMap<Digest, usize>,
 }
 
@@ -69,6 +73,10 @@ impl Index {
                 self.holds.remove(layer);
             }
         }
+    }
+
+    pub(super) fn needs_blob(&self, key: &Digest) -> bool {
+        self.listed_blobs.contains(key) || self.holds.contains_key(key)
     }
 
     /// Layers of leased images, running pulls and existing [`Image`](crate::Image) values.
@@ -115,6 +123,7 @@ mod tests {
         tracer.trace::<ReferenceRecord>("reference");
         tracer.trace::<LayerRecord>("layer");
         tracer.trace::<LeaseRecord>("lease");
+        tracer.trace::<crate::kept::ListRecord>("list");
         tracer.schema(None).pin(env!("CARGO_MANIFEST_DIR"));
     }
 }

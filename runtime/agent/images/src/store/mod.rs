@@ -3,6 +3,7 @@
 //! ```text
 //! layers/<diff_id>/{fs,layer.json}   unpacked layers, shared between images
 //! images/, references/, leases/      records, see `records`
+//! blobs/, lists/                     see `blobs`; what each scheduler has this agent keep
 //! downloads/                         blobs that are not complete yet
 //! staging/                           work in progress and what is being deleted
 //! ```
@@ -10,6 +11,7 @@
 //! Layers are created in `staging` and then renamed, so that after a crash each layer is complete
 //! or absent. Records are written after what they refer to, and deleted before it.
 
+mod blobs;
 mod directories;
 mod eviction;
 mod index;
@@ -18,6 +20,7 @@ mod listing;
 mod records;
 mod staging;
 
+pub use blobs::BlobReader;
 pub use eviction::Evicted;
 pub use listing::StoredImage;
 
@@ -26,9 +29,9 @@ use crate::digest::Digest;
 use crate::error::Error;
 use crate::image::Image;
 use crate::layer::Unpacked;
+use crate::reference::Reference;
 use index::{ImageRecord, Index, LayerRecord, ReferenceRecord};
 use parking_lot::Mutex;
-use records::Records;
 use ring::hmac;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -38,8 +41,10 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::SystemTime;
 
+pub(crate) use blobs::{blob_key, digest_of};
 pub(crate) use index::without_repetition;
-pub(crate) use staging::Staging;
+pub(crate) use records::Records;
+pub(crate) use staging::{Staging, download_key};
 
 /// The maximum number of credential fingerprints that are stored per reference. A caller whose
 /// fingerprint is not stored has to be authorized by the registry again.
@@ -76,7 +81,7 @@ pub(crate) struct Store {
     _lock: File,
 }
 
-/// Protects layers from eviction while it exists.
+/// Protects layers, blobs and downloads from eviction while it exists.
 #[derive(Debug)]
 pub(crate) struct Hold {
     store: Arc<Store>,
@@ -106,6 +111,8 @@ impl Store {
             "images",
             "references",
             "leases",
+            "blobs",
+            "lists",
             "downloads",
             "staging",
         ] {
@@ -193,19 +200,32 @@ impl Store {
         Caller::Fingerprint(Digest::of(tag.as_ref()).hex())
     }
 
+    /// The caller for all tasks with the pull secret `login`, whatever its value is.
+    pub(crate) fn caller_with(&self, reference: &Reference, login: Option<&str>) -> Caller {
+        match login {
+            // The name of a pushed image is a permission itself, which the masters check.
+            Some(login) if !reference.is_pushed() => {
+                self.fingerprint(format!("secret\n{login}").as_bytes())
+            }
+            _ => Caller::Agent,
+        }
+    }
+
+    /// The digest of the image last pulled for a reference, if the caller may use it.
+    pub(crate) fn permitted(&self, reference: &str, caller: &Caller) -> Option<Digest> {
+        let index = self.index.lock();
+        let record = index.references.get(reference)?;
+        let allowed = match caller {
+            _ if record.public => true,
+            Caller::Agent => false,
+            Caller::Fingerprint(caller) => record.callers.contains(caller),
+        };
+        allowed.then_some(record.image)
+    }
+
     /// The image last pulled for a reference, if the caller may use it.
     pub(crate) fn find(self: &Arc<Store>, reference: &str, caller: &Caller) -> Option<Image> {
-        let digest = {
-            let index = self.index.lock();
-            let record = index.references.get(reference)?;
-            let allowed = match caller {
-                _ if record.public => true,
-                Caller::Agent => false,
-                Caller::Fingerprint(caller) => record.callers.contains(caller),
-            };
-            allowed.then_some(record.image)?
-        };
-        self.image(&digest)
+        self.image(&self.permitted(reference, caller)?)
     }
 
     /// The digest of the image last pulled for a reference.

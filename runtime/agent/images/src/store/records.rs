@@ -39,13 +39,13 @@ pub(super) fn sync_parent(path: &Path) -> io::Result<()> {
 /// The records of one kind. Keys may contain any characters, because files are named by the digest
 /// of the key.
 #[derive(Debug)]
-pub(super) struct Records {
+pub(crate) struct Records {
     directory: PathBuf,
     volatile: bool,
 }
 
 impl Records {
-    pub(super) fn new(directory: PathBuf) -> Records {
+    pub(crate) fn new(directory: PathBuf) -> Records {
         Records {
             directory,
             volatile: false,
@@ -67,7 +67,7 @@ impl Records {
 
     /// All records, each with the time of its last write or [`Records::touch`]. Deletes damaged
     /// files.
-    pub(super) fn load<T: DeserializeOwned>(&self) -> io::Result<Vec<(T, SystemTime)>> {
+    pub(crate) fn load<T: DeserializeOwned>(&self) -> io::Result<Vec<(T, SystemTime)>> {
         let mut records = Vec::new();
         for entry in fs::read_dir(&self.directory)? {
             let path = entry?.path();
@@ -82,7 +82,7 @@ impl Records {
         Ok(records)
     }
 
-    pub(super) fn write<T: Serialize>(&self, key: &str, record: &T) -> io::Result<()> {
+    pub(crate) fn write<T: Serialize>(&self, key: &str, record: &T) -> io::Result<()> {
         let path = self.path(key);
         if !self.volatile {
             return write(&path, record);

@@ -52,17 +52,21 @@ impl Store {
     }
 
     /// An unused path in `staging`.
-    pub(super) fn staging_path(&self) -> PathBuf {
+    pub(crate) fn staging_path(&self) -> PathBuf {
         let number = self.staged.fetch_add(1, Ordering::Relaxed);
         self.directory.join("staging").join(number.to_string())
     }
 
-    /// The path of a partial download. It contains both digests, because a hostile image could list
-    /// the same blob for two layers.
-    pub(crate) fn download_path(&self, diff_id: &Digest, blob: &Digest) -> PathBuf {
-        let name = format!("{}-{}", diff_id.hex(), blob.hex());
+    /// The path of the partial download of the blob `key`.
+    pub(crate) fn download_path(&self, key: &Digest) -> PathBuf {
+        let name = download_key(key).hex();
         self.directory.join("downloads").join(name)
     }
+}
+
+/// What to hold to protect the download of the blob `key`. To hold `key` itself keeps the blob.
+pub(crate) fn download_key(key: &Digest) -> Digest {
+    Digest::of(format!("download\n{key}").as_bytes())
 }
 
 /// Deletes a directory with everything in it.
@@ -79,7 +83,11 @@ pub(super) fn remove(path: &Path) {
 /// process.
 pub(super) fn clear(directory: &Path) -> io::Result<()> {
     for entry in fs::read_dir(directory.join("staging"))? {
-        fs::remove_dir_all(entry?.path())?;
+        let entry = entry?;
+        match entry.file_type()?.is_dir() {
+            true => fs::remove_dir_all(entry.path())?,
+            false => fs::remove_file(entry.path())?,
+        }
     }
     Ok(())
 }

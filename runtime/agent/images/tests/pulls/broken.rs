@@ -210,7 +210,8 @@ async fn lies_about_layers_are_refused() {
         let error = pull(&images, &format!("{}/a:{tag}", server.address))
             .await
             .unwrap_err();
-        assert!(matches!(error, Error::Invalid(_)), "{error}");
+        let is_invalid = matches!(error, Error::Invalid(_) | Error::Platform(_));
+        assert!(is_invalid, "{error}");
         assert!(error.to_string().contains(reason), "{reason}: {error}");
     }
 }

@@ -13,7 +13,7 @@ pub const TOOLS: [&str; 4] = ["docker-registry", "umoci", "skopeo", "openssl"];
 pub async fn pull_with(images: &Images, name: &str, config: &str) -> Result<Image, Error> {
     let options = PullOptions {
         credentials: Some(Credentials::parse(config.as_bytes())?),
-        refresh: false,
+        ..PullOptions::default()
     };
     images.pull(&name.parse()?, options).image().await
 }

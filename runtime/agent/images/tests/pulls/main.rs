@@ -1,6 +1,7 @@
 //! Pulls from a real registry, and from a fake one with controlled faults.
 
 mod broken;
+mod copies;
 mod crash;
 mod fake;
 mod login;

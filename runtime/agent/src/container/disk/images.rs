@@ -38,6 +38,10 @@ impl ImageCollector {
             return;
         }
         self.checked = Some(Instant::now());
+        report(Ok(Evicted {
+            images: Vec::new(),
+            bytes: self.images.collect_blobs(),
+        }));
         // Measure the free space at the images' directory, because it may be on a different disk
         // than the sandboxes.
         let space = match Space::measure(self.images.directory()) {

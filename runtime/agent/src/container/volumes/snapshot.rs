@@ -9,6 +9,7 @@
 //! | `volumes` | how many directories it has |
 //! | `copy` | if a command wrote the first: its user, and the volume's owner, group and mode |
 
+pub mod images;
 mod restored;
 mod tree;
 
@@ -105,14 +106,7 @@ pub fn store(restic: &Restic<'_>, label: &Label, volumes: &[VolumeLocation]) -> 
         series: &label.volume,
         tags: &tags,
     };
-    let mut saved = restic.back_up(&source);
-    if saved
-        .as_ref()
-        .is_err_and(|error| error.cause == Cause::NoRepository)
-    {
-        restic.init()?;
-        saved = restic.back_up(&source);
-    }
+    let saved = back_up(restic, &source);
     let result =
         saved.and_then(|(_, bytes)| (restic.check)().map(|()| bytes).map_err(Error::other));
     if result
@@ -130,6 +124,17 @@ pub fn store(restic: &Restic<'_>, label: &Label, volumes: &[VolumeLocation]) -> 
         }
     }
     result
+}
+
+/// Like [`Restic::back_up`], but creates the repository if necessary.
+fn back_up(restic: &Restic<'_>, source: &Source<'_>) -> Result<(String, u64), Error> {
+    match restic.back_up(source) {
+        Err(error) if error.cause == Cause::NoRepository => {
+            restic.init()?;
+            restic.back_up(source)
+        }
+        saved => saved,
+    }
 }
 
 fn invalid(why: String) -> io::Error {

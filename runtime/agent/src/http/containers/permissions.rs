@@ -7,7 +7,7 @@ use super::call::Part;
 use crate::container::ownership::Ownership;
 use axum::http::request::Parts;
 use std::sync::Arc;
-use tepui_core::access::{Action, Launch, Object};
+use tepui_core::access::{Action, ImageName, Launch, Object};
 use tepui_core::ids::ContainerId;
 use tepui_mesos::launch::{CLUSTER_NETWORK, of_parts, of_task};
 use tepui_mesos::media::Refusal;
@@ -63,6 +63,12 @@ impl Sender {
         {
             let what = "act on a container that is not nested in its own";
             return Err(forbidden(caller.forbid(action, &Object::CLUSTER, what)));
+        }
+        if let Some(own) = &self.executor
+            && let Some(image) = new.and_then(|new| foreign_image(agent, own, new))
+        {
+            let what = format!("run the image {image}, which none of its tasks names");
+            return Err(forbidden(caller.forbid(action, &Object::CLUSTER, &what)));
         }
         let enters = new.is_some() || action == Action::AttachContainersInput;
         let (action, around) = match (action, self.around(agent, &name[0], enters)) {
@@ -155,6 +161,23 @@ impl Sender {
         }
         Some(Around { owners, launches })
     }
+}
+
+/// A pushed image of `new` whose repository the executor's own tasks do not name. An executor has
+/// no permissions of a team, so it gets only the repositories that a master has checked.
+fn foreign_image<'a>(agent: &AgentHttp, own: &ContainerId, new: &'a Launch) -> Option<&'a str> {
+    fn path_of(name: &str) -> Option<&str> {
+        ImageName::of(name).cluster_path()
+    }
+    let mut pushed = new.images.iter().filter(|name| path_of(name).is_some());
+    pushed.clone().next()?;
+    let history = agent.history.lock();
+    let tasks = history.executor_in(own).into_iter();
+    let tasks = tasks.flat_map(|executor| executor.tasks.values());
+    let launches = tasks.flat_map(|task| of_task(&task.info, task.info.executor.as_deref(), ""));
+    let named = Vec::from_iter(launches.flat_map(|launch| launch.images));
+    let is_named = |name: &str| named.iter().any(|own| path_of(own) == path_of(name));
+    pushed.find(|name| !is_named(name)).map(String::as_str)
 }
 
 /// The permissions that a new container requires. By default it runs as its executor's user, which

@@ -86,14 +86,14 @@ pub(in super::super) fn need(head: &Parts) -> Option<Need> {
 }
 
 /// The gate admits every node, but an agent's certificate only entitles it to redeem a ticket.
-pub(super) fn refuse_agents(caller: &Caller) -> Result<(), Response> {
+pub(in crate::http) fn refuse_agents(caller: &Caller) -> Result<(), Response> {
     if matches!(caller.node(), Some(Name::Agent { .. })) {
         caller.require(Action::ManageData, &Object::CLUSTER)?;
     }
     Ok(())
 }
 
-pub(super) async fn read_json<T: DeserializeOwned>(
+pub(in crate::http) async fn read_json<T: DeserializeOwned>(
     agent: &AgentHttp,
     body: Body,
 ) -> Result<T, Response> {

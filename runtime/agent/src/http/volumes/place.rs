@@ -23,17 +23,17 @@ use tepui_process::access::Caller;
 use tepui_process::http::ending;
 use tepui_process::http::reply::{Answered, Parameters, json, text};
 use tepui_restic::api::{Order, Work};
-use tepui_restic::{Access, Cause, Error, Place, Restic, StopFlag};
+use tepui_restic::{Access, Cause, Error, InvalidPlace, Place, Restic, StopFlag, StopOnDrop};
 use tokio::sync::Semaphore;
 
 /// Limits the processes of restic that make backups, and so their memory. Restores count among the
 /// agent's transfers.
-static STORING: Semaphore = Semaphore::const_new(2);
+pub(in crate::http) static STORING: Semaphore = Semaphore::const_new(2);
 /// The same for listings, readings and deletions.
-static MAINTAINING: Semaphore = Semaphore::const_new(3);
+pub(in crate::http) static MAINTAINING: Semaphore = Semaphore::const_new(3);
 
 /// What a thread needs to run restic.
-struct Runner {
+pub(in crate::http) struct Runner {
     access: Access,
     scratch: PathBuf,
     children: AgentChildren,
@@ -41,8 +41,28 @@ struct Runner {
 }
 
 impl Runner {
+    /// Checks the place. restic is stopped when the second value is dropped.
+    pub(in crate::http) fn new(
+        agent: &AgentHttp,
+        access: Access,
+    ) -> Result<(Runner, StopOnDrop), InvalidPlace> {
+        let place = Place::new(&access.place.url, access.place.credentials)?;
+        let (stop, guard) = StopFlag::guarded();
+        let runner = Runner {
+            access: Access { place, ..access },
+            scratch: agent.work_dir.root().join("restic"),
+            children: AgentChildren::new(agent.executors.reaper().clone()),
+            stop,
+        };
+        Ok((runner, guard))
+    }
+
     /// restic is also stopped if `check` fails.
-    fn run<T>(&self, check: &dyn Fn() -> io::Result<()>, work: impl FnOnce(&Restic<'_>) -> T) -> T {
+    pub(in crate::http) fn run<T>(
+        &self,
+        check: &dyn Fn() -> io::Result<()>,
+        work: impl FnOnce(&Restic<'_>) -> T,
+    ) -> T {
         work(&Restic {
             children: &self.children,
             check: &|| self.stop.check().and_then(|()| check()),
@@ -53,13 +73,21 @@ impl Runner {
 
 type Job = Box<dyn FnOnce() -> Result<Value, Error> + Send>;
 
-async fn complete(limit: &'static Semaphore, job: Job) -> Answered {
+/// Runs `job` on a thread of its own, once `limit` allows it.
+pub(in crate::http) async fn limited<T: Send + 'static>(
+    limit: &'static Semaphore,
+    job: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Response> {
     let permit = limit.acquire().await.map_err(|_| ending())?;
     let done = on_thread(move || {
         let _permit = permit;
         job()
     });
-    match done.await.map_err(|_| ending())? {
+    done.await.map_err(|_| ending())
+}
+
+async fn complete(limit: &'static Semaphore, job: Job) -> Answered {
+    match limited(limit, job).await? {
         Ok(answer) => Ok(json(&answer, None)),
         Err(error) if error.cause == Cause::Damaged => {
             Err(text(StatusCode::FAILED_DEPENDENCY, error.to_string()))
@@ -73,12 +101,6 @@ async fn maintain(runner: Runner, work: Box<Maintenance>) -> Answered {
 }
 
 type Maintenance = dyn FnOnce(&Restic<'_>) -> Result<Value, Error> + Send;
-
-fn checked(access: Access) -> Result<Access, Response> {
-    let place = Place::new(&access.place.url, access.place.credentials);
-    let place = place.map_err(|why| text(StatusCode::BAD_REQUEST, why.to_string()))?;
-    Ok(Access { place, ..access })
-}
 
 pub(super) async fn work(
     State(agent): State<AgentHttp>,
@@ -95,13 +117,9 @@ pub(super) async fn work(
         return Err(text(StatusCode::FORBIDDEN, why));
     }
     let repository = excerpt(&access.repository);
-    let (stop, _connected) = StopFlag::guarded();
-    let runner = Runner {
-        access: checked(access)?,
-        scratch: agent.work_dir.root().join("restic"),
-        children: AgentChildren::new(agent.executors.reaper().clone()),
-        stop,
-    };
+    let runner = Runner::new(&agent, access);
+    let (runner, _connected) =
+        runner.map_err(|why| text(StatusCode::BAD_REQUEST, why.to_string()))?;
     match work {
         Work::List => {
             caller.audit_only_refusals();
