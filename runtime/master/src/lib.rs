@@ -15,6 +15,7 @@ pub mod cli;
 pub mod counters;
 pub mod host_services;
 pub mod http;
+mod images;
 mod listening;
 pub mod node;
 pub mod notify;

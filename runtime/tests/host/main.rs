@@ -22,6 +22,7 @@ mod gpus;
 mod grace;
 mod hostile;
 mod identity;
+mod image_copies;
 mod images;
 mod isolation;
 mod kills;

@@ -22,6 +22,7 @@ pub fn of_master(master: &MasterHttp) -> Routes {
         .merge(masters::router(master.clone()))
         .merge(crate::security::router(master.clone()))
         .merge(crate::secrets::router(master.clone()))
+        .merge(crate::images::router(master.clone()))
         .merge(crate::backups::router(master.clone()))
         .merge(crate::notify::router(master.clone()))
         .merge(api::router(master.clone()))

@@ -40,9 +40,11 @@ const FOR_ANY_NAME: [&str; 9] = [
 ];
 
 /// Routes that agents need. Other tests check what they return to which agent.
-const FOR_AGENTS: [&str; 6] = [
+const FOR_AGENTS: [&str; 8] = [
     "/backups/transfer",
     "/hosts/addresses",
+    "/images/blobs/x",
+    "/images/locate",
     "/security/hosts/update",
     "/security/whois",
     "/security/secrets/fetch",
