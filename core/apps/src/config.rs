@@ -73,6 +73,19 @@ pub struct Config {
     /// backups, orders no certificates, and has no callbacks.
     #[serde(default)]
     pub is_trial: bool,
+    /// How much the images of each top-level group may take, in MiB.
+    #[serde(default = "Config::default_image_space_mib")]
+    pub image_space_mib: u64,
+}
+
+impl Config {
+    const fn default_image_space_mib() -> u64 {
+        50 << 10
+    }
+
+    pub(crate) const fn image_space_bytes(&self) -> u64 {
+        self.image_space_mib.saturating_mul(1 << 20)
+    }
 }
 
 /// Limits on the total size of a group's named volumes, in MiB.
@@ -147,6 +160,7 @@ impl Default for Config {
             publishable_ports: None,
             volume_limits: VolumeLimits::default(),
             is_trial: false,
+            image_space_mib: Config::default_image_space_mib(),
         }
     }
 }

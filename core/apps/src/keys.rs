@@ -53,6 +53,12 @@ pub const DEPLOYMENT: &str = "deployment:";
 pub const DOMAIN: &str = "domain:";
 /// The key of the entry that the masters pass on to agents.
 pub const HOST_SERVICES: &str = "host-services";
+/// The key prefix for the record of an image that the cluster keeps.
+pub const IMAGE: &str = "image:";
+/// The key prefix for the digest that a tag of a pushed image means.
+pub const IMAGE_TAG: &str = "image-tag:";
+/// The key prefix for the record of an uploaded blob that no image has yet.
+pub const IMAGE_UPLOAD: &str = "image-upload:";
 /// The key of the entry that stores the settings of the cluster network, if it is enabled.
 pub const NETWORK: &str = "network";
 /// The key prefix for the record of the host with a subnet of the cluster network.

@@ -15,6 +15,7 @@
 //!   - `volumes`: when a volume is deleted or backed up, and when an app must wait for its data.
 //!   - `procedures`: the steps that move or restore a volume.
 //!   - `routing`: addresses and names on the cluster network; domains and their certificates.
+//! - `images`: a fifth machine, for the images that the cluster keeps and the hosts that have them.
 //! - `scheduler`: [`Services`], which hosts the catalog, the apps and the machines. It passes
 //!   requests, events and timeouts to them, and commits their writes as one batch.
 //! - `agent_jobs`: [`AgentJobs`], the calls to agents for backups and procedures.
@@ -53,6 +54,7 @@ mod config;
 mod definition;
 mod deployments;
 pub mod export;
+mod images;
 mod keys;
 pub mod placement;
 mod procedures;

@@ -117,6 +117,9 @@ pub enum Error {
     /// The request's key cannot be used (HTTP 422).
     #[error("{0}")]
     Key(KeyError),
+    /// A request about images is refused, or a release does not fit its team's space (HTTP 422).
+    #[error("{0}")]
+    Image(super::ImageRefusal),
 }
 
 impl Error {

@@ -3,6 +3,7 @@
 
 mod adaptive;
 mod backup;
+mod copies;
 mod denial;
 mod deployment;
 mod error;
@@ -15,6 +16,7 @@ mod plan;
 mod pod;
 mod probe;
 mod procedure;
+mod push;
 mod request;
 mod routing;
 mod setup;
@@ -30,6 +32,10 @@ pub use backup::{
     Availability, Backup, BackupCommand, BackupContents, BackupCopy, BackupJob, BackupLabel,
     BackupListing, BackupOrigin, BackupRequest, BackupStatus, BackupView, CopyFailure,
     StoredBackup, Verification,
+};
+pub use copies::{
+    CopyReport, IMAGE_PLACE_TIMEOUT, ImageCall, ImageCallId, ImageFetch, ImagePlaceWork,
+    ImageRequest, ImageWork, KEEP_TIMEOUT, KeepResult, KeptImage,
 };
 pub use denial::Denial;
 pub use deployment::{Action, ActionKind, AppDifference, Deployment, DeploymentId, DeploymentView};
@@ -54,6 +60,10 @@ pub use procedure::{
     AgentReport, ConvertedVolume, PlanWarning, PlannedCopy, Presence, ProcedureOrder,
     ProcedureRequest, RefusalReason, ReplacedVolume, RestoreSource, UPLOAD_LEASE, UnusedResources,
     VolumePlan, VolumeProcedure, VolumeWork,
+};
+pub use push::{
+    CopiesView, ImageAction, ImageCause, ImageChange, ImageRefusal, ImageView, LocatedBlob,
+    LocatedImage, PushedManifest, Reference, UploadTargets,
 };
 pub use request::{
     Affected, Answer, AppChange, Change, Changed, GroupUpdate, Mode, Reply, Request, Selection,

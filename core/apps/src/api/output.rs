@@ -17,6 +17,8 @@ pub enum Output {
     Event(Wall, Event),
     /// A probe that the driver must send.
     Probe(Probe),
+    /// A call about images that the driver must make.
+    Images(super::ImageCall),
 }
 
 /// What happened. The names in the descriptions are Marathon's event types.

@@ -109,6 +109,8 @@ pub enum Request {
     Procedures(super::ProcedureRequest),
     /// A request about the restore of all volumes after the loss of all hosts.
     Recovery(super::RecoveryRequest),
+    /// A request about the images that the cluster keeps.
+    Images(super::ImageRequest),
 }
 
 /// A change to the desired state. It is applied atomically.

@@ -3,6 +3,7 @@
 
 mod program;
 
+pub use crate::images::locate as locate_image;
 pub use program::Program;
 
 use crate::definition::{Definition, PathId};
@@ -80,6 +81,7 @@ fn owner(name: &str, value: &[u8]) -> Result<Owner, DecodeError> {
         | keys::RECOVERY
         | keys::CERTIFICATE
         | keys::HOST_SERVICES => Some(Owner::NotExported),
+        keys::IMAGE | keys::IMAGE_TAG | keys::IMAGE_UPLOAD => Some(Owner::NotExported),
         _ if name == RESCUED => Some(Owner::Scheduler),
         keys::BALANCER | keys::CALLBACKS | keys::REQUEST | keys::REVISION | keys::SETTINGS => {
             Some(Owner::NotExported)

@@ -88,6 +88,13 @@ pub(super) const INVARIANTS: &[Invariant<Services>] = &[
         cost: Cost::Linear,
         holds: Services::check_named_volumes,
     },
+    Invariant {
+        id: "services.image-lists-match-records",
+        why: "Each agent's list has exactly the images that are assigned to it, each such agent \
+              is called again, and each tag has its image.",
+        cost: Cost::Linear,
+        holds: |state| state.images.check(),
+    },
 ];
 
 fn network_matches_tasks(state: &Services) -> Result<(), String> {

@@ -19,6 +19,7 @@ impl Services {
         self.volumes.lasting_state(&mut parts);
         self.procedures.lasting_state(&mut parts);
         self.routing.lasting_state(&mut parts);
+        self.images.lasting_state(&mut parts);
         for (id, service) in &self.services {
             // Skip the empty services that a new leader creates for apps which a current deployment
             // step removes.

@@ -17,6 +17,8 @@ mod effects;
 mod evacuation;
 mod events;
 mod export;
+mod images;
+mod images_in_use;
 mod intents;
 mod invariants;
 mod lasting;
@@ -42,6 +44,7 @@ use crate::api::{ActionKind, Answer, Change, Notices, Output, ProcedureRequest, 
 use crate::catalog::Catalog;
 use crate::definition::PathId;
 use crate::deployments::{Deployments, Input as ToDeployments};
+use crate::images::Images;
 use crate::keys::CALLBACKS;
 use crate::procedures::Procedures;
 use crate::routing::{Input as ToRouting, Routing};
@@ -80,6 +83,7 @@ pub struct Services {
     volumes: Volumes,
     procedures: Procedures,
     routing: Routing,
+    images: Images,
     catalog: Catalog,
     /// One for each app and named volume in the catalog, and for each removed app that still
     /// has tasks.
@@ -139,6 +143,7 @@ impl Services {
                 break;
             }
         }
+        self.advance_images(turn);
         self.advance_procedures(turn);
         self.converge(turn);
         if !offers.is_empty() {
@@ -154,6 +159,7 @@ impl Services {
         let awaits_volumes = self.volumes.awaits_volumes()
             || self.shared.named.wants_offers()
             || self.procedures.wants_offers()
+            || self.images.wants_offers()
             || self.volumes.misses_named_volume(self.apps_for_volumes());
         let shared = &mut self.shared;
         let calls = &mut turn.step.calls;
@@ -383,6 +389,7 @@ impl Replicated for Services {
             volumes,
             procedures,
             routing,
+            images: Images::restore(config, term, entries)?,
             catalog,
             services,
             shared,
@@ -405,6 +412,7 @@ impl Replicated for Services {
         self.begin_turn(turn);
         self.shared.pool.on_event(now, event);
         self.shared.kills.on_event(event);
+        self.tell_images(event);
         self.handle_event(event, turn);
         match event {
             Event::Offers(offers) => self.end_step(offers, turn),
@@ -437,6 +445,9 @@ impl Replicated for Services {
             }),
             Request::Procedures(ProcedureRequest::Start(order)) => !order.dry_run,
             Request::Procedures(ProcedureRequest::StartDueTest(_)) => true,
+            Request::Images(crate::ImageRequest::Change { change, .. }) => {
+                !matches!(change.action, crate::ImageAction::Remove(_))
+            }
             other => matches!(other, Request::Subscribe(_) | Request::Spare(..)),
         }
     }
@@ -474,6 +485,7 @@ impl Replicated for Services {
         let deadlines = [
             self.next_timer(),
             self.procedures.deadline(),
+            self.images_deadline(),
             shared.pool.deadline(),
             shared.kills.deadline(),
         ];

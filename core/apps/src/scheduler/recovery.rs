@@ -53,6 +53,7 @@ impl Services {
                     volumes.begin_recovery(url, hosts, turn)
                 })?;
                 self.with_routing(turn, crate::routing::Routing::forget_earlier_hosts);
+                self.forget_image_hosts(turn);
             }
             RecoveryRequest::Continue => {
                 self.with_volumes(turn, crate::volumes::Volumes::continue_recovery)?;

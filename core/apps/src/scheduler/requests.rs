@@ -69,6 +69,7 @@ impl Services {
             }
             Request::Procedures(request) => return self.ask_procedures(request, turn),
             Request::Recovery(request) => return self.ask_recovery(request, turn),
+            Request::Images(request) => self.ask_images(request, turn)?,
             Request::StoreMoves => self.store_moves(turn),
             Request::StoreMissingVolumes(keys) => super::export::store_missing(&keys, turn),
             // The simulator dictates the agents of the next launches.

@@ -41,6 +41,7 @@ pub struct Bench {
     /// The message text that the bench puts into the task statuses that it sends from now on.
     pub message: &'static str,
     pub probes: Vec<Probe>,
+    pub image_calls: Vec<ImageCall>,
     pub events: Vec<Event>,
     /// The ids that the scheduler gave to its operations. Operations without an id are left out.
     pub operation_ids: Vec<OperationId>,
@@ -119,6 +120,7 @@ impl Bench {
             signalled: BTreeSet::new(),
             message: "the message",
             probes: Vec::new(),
+            image_calls: Vec::new(),
             events: Vec::new(),
             operation_ids: Vec::new(),
             ended: BTreeSet::new(),
@@ -184,6 +186,7 @@ impl Bench {
             match output {
                 Output::Event(_, event) => self.events.push(event),
                 Output::Probe(probe) => self.probes.push(probe),
+                Output::Images(call) => self.image_calls.push(call),
             }
         }
         result

@@ -38,6 +38,7 @@ fn the_schema_only_grows() {
     routing::trace_released(&mut tracer);
     tracer.trace::<tepui_workload::Conventions>(export::EARLIER_CONVENTIONS);
     tracer.trace::<tepui_workload::RequestResult<Receipt>>(keys::REQUEST);
+    crate::images::trace(&mut tracer);
     assert_eq!(keys::HOST_SERVICES, tepui_core::model::HostServices::KEY);
     let schema = tracer.schema(Some(wire::VERSION));
     let text = schema.to_string();

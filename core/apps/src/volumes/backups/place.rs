@@ -341,6 +341,27 @@ impl Volumes {
         Ok(Vec::from_iter(owners.into_iter().map(current)))
     }
 
+    pub fn place_for_images(&self, is_trial: bool) -> Option<crate::images::BackupPlace> {
+        let place = self.backups.place.as_ref()?;
+        Some(crate::images::BackupPlace {
+            since: place.record.since,
+            may_write: !is_trial && place.why_superseded().is_none(),
+        })
+    }
+
+    /// Whether something may be deleted in the place now. If not, a save will find that out soon.
+    pub fn confirm_place(&mut self, now: Time) -> bool {
+        let place = self.backups.place.as_mut();
+        place.is_some_and(|place| place.confirm_ownership(now))
+    }
+
+    /// Has the cluster's state saved within half a minute, if there is a place.
+    pub fn save_state_soon(&mut self) {
+        if let Some(place) = &mut self.backups.place {
+            place.save_soon();
+        }
+    }
+
     /// See [`crate::Services::backup_place`].
     pub fn backup_place(&self, apps: Apps<'_>) -> Option<PlaceView> {
         let record = &self.backups.place.as_ref()?.record;
