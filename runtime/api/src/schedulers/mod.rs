@@ -15,6 +15,7 @@ pub mod editor;
 pub mod graph;
 mod group;
 mod held;
+pub mod images;
 pub mod jobs;
 mod listing;
 pub mod named;
