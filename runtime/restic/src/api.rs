@@ -21,6 +21,9 @@ pub const REVOKED_WAIT: Duration = Duration::from_secs(60);
 /// At an agent, `POST` takes an [`Order`]. The query names the volumes, as for their archives.
 pub const WORK: &str = "/backups/place";
 
+/// The name of the repository with all pushed images.
+pub const IMAGES_REPOSITORY: &str = "images";
+
 /// An agent's HTTP status if a backup or a repository is damaged.
 pub const STATUS_DAMAGED: u16 = 424;
 

@@ -259,13 +259,14 @@ impl RecoveryKey {
         self.0.reveal()
     }
 
-    /// The password of the repository of an app or named volume, which opens no other one. `None`
-    /// if no such repository can have this name.
+    /// The password of the repository of an app, of a named volume or of the images, which opens no
+    /// other one. `None` if no such repository can have this name.
     #[must_use]
     pub fn password_of(&self, repository: &str) -> Option<String> {
-        let (kind, name) = repository.split_once('/')?;
-        let is_valid =
-            ["apps", "volumes"].contains(&kind) && is_name(name) && !name.starts_with('.');
+        let is_of_volume = repository.split_once('/').is_some_and(|(kind, name)| {
+            ["apps", "volumes"].contains(&kind) && is_name(name) && !name.starts_with('.')
+        });
+        let is_valid = is_of_volume || repository == crate::api::IMAGES_REPOSITORY;
         is_valid.then(|| self.0.derive(repository).reveal())
     }
 }

@@ -119,6 +119,7 @@ impl Images {
             self.store(id, turn);
         }
         self.schedule_fetches(id);
+        self.note_failures(id, turn.now.wall);
         self.has_changed = true;
         if id.is_pushed() {
             self.place.plan_again();
@@ -140,7 +141,8 @@ impl Images {
             let hostname = one.host.agent.hostname.as_str();
             let is_replaced = confirmed.len() >= COPIES || confirmed.contains(hostname);
             let is_surplus = match one.host.contact {
-                Contact::Unable => true,
+                // It may have the only copy, and be able again after a repair.
+                Contact::Unable => !confirmed.is_empty() || one.copy.presence == Presence::Missing,
                 Contact::Lost => {
                     lost += 1;
                     let since = one.host.silent_since.unwrap_or(now);

@@ -396,10 +396,11 @@ impl Images {
                 return self.on_response(agent_id, call, images, turn);
             }
             KeepResult::Unable => Contact::Unable,
-            KeepResult::Replaced => Contact::Lost,
+            // An agent that is restarting has no id for a moment.
+            KeepResult::Replaced if silence >= DOWN_AFTER => Contact::Lost,
             KeepResult::NoResponse if silence >= LOST_AFTER => Contact::Lost,
             KeepResult::NoResponse if silence >= DOWN_AFTER => host.contact.max(Contact::Down),
-            KeepResult::NoResponse => host.contact,
+            KeepResult::NoResponse | KeepResult::Replaced => host.contact,
         };
         host.copies.values_mut().for_each(|copy| copy.asked = None);
         self.set_contact(agent_id, contact);

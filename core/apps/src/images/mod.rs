@@ -45,7 +45,7 @@ use records::{ImageRecord, Upload};
 use serde::{Deserialize, Serialize};
 use tepui_core::ids::AgentId;
 use tepui_core::scheduler::replicated::Entries;
-use tepui_core::time::{Now, Time, earliest};
+use tepui_core::time::{Now, Time, Wall, earliest};
 use tepui_core::timers::Timers;
 use tepui_core::wire::{self, DecodeError};
 use tepui_network::Zone;
@@ -55,7 +55,7 @@ use tepui_workload::{Agent, Pool};
 const IMAGES_PER_STEP_MAX: usize = 50;
 /// How many agents of [`crate::ImageRequest::Agents`] are remembered.
 const LISTED_MAX: usize = 100;
-/// How long a release has priority over the patience with a host that has stopped responding.
+/// For how long after the start of a release a host is replaced as soon as it is down.
 const URGENT_FOR: Duration = Duration::from_secs(600);
 
 /// The current step, and what the machine reads of the scheduler.
@@ -74,6 +74,8 @@ struct Image {
     /// Until then, a release may be waiting for it.
     urgent_until: Time,
     in_place: place::Attempts,
+    /// Set while users are warned about it.
+    failing_since: Option<Wall>,
 }
 
 impl Image {
@@ -83,6 +85,7 @@ impl Image {
             is_current: false,
             urgent_until: Time::ZERO,
             in_place: place::Attempts::default(),
+            failing_since: None,
         }
     }
 }

@@ -243,6 +243,7 @@ impl Images {
             Ok(()) if is_save => {
                 image.record.saved_in = self.place.place.map(|place| place.since);
                 self.store(&id, turn);
+                self.note_failures(&id, turn.now.wall);
                 return true;
             }
             // The attempt counts until a host confirms the image, so a restore that does not help
@@ -263,6 +264,7 @@ impl Images {
             }
         }
         self.images.get_mut(&id).expect("it exists").in_place = attempts;
+        self.note_failures(&id, turn.now.wall);
         false
     }
 }

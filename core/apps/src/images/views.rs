@@ -9,6 +9,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use tepui_core::time::Wall;
 use tepui_network::Zone;
 use tepui_workload::Agent;
 
@@ -102,6 +103,28 @@ impl Images {
                 None => format!("{name}: waiting for {}", one.host.agent.hostname),
             },
         })
+    }
+
+    pub(super) fn note_failures(&mut self, id: &ImageId, now: Wall) {
+        let image = &self.images[id];
+        let copies = self.copies_of(image);
+        let mut up = self.assigned(&image.record).filter(Assigned::is_up);
+        let lacks_copies =
+            copies.hosts.len() < copies.wanted && up.any(|one| one.copy.has_failed());
+        let is_unsaved = image.in_place.failure.is_some() && image.in_place.failures > 1;
+        drop(up);
+        let since = &mut self.images.get_mut(id).expect("it exists").failing_since;
+        if lacks_copies || is_unsaved {
+            since.get_or_insert(now);
+        } else {
+            *since = None;
+        }
+    }
+
+    /// The images whose copies keep failing, each with the time since when.
+    pub fn failing(&self) -> Vec<(&ImageId, Wall)> {
+        let all = self.images.iter();
+        Vec::from_iter(all.filter_map(|(id, image)| Some((id, image.failing_since?))))
     }
 
     /// All images with their teams, by repository and then the newest first. The manifests below

@@ -2,8 +2,8 @@
 
 use super::{Services, Turn};
 use crate::api::{
-    Blob, CopiesView, Error, ImageAction, ImageCause, ImageChange, ImageId, ImageRefusal,
-    ImageRequest, ImageView, LocatedBlob, Reference, UploadTargets,
+    Blob, CopiesView, DataWarning, Error, ImageAction, ImageCause, ImageChange, ImageId,
+    ImageRefusal, ImageRequest, ImageView, LocatedBlob, Reference, UploadTargets,
 };
 use crate::definition::PathId;
 use crate::images::{self, Images, ImagesInUse, PushedRepository, Readiness, may_access};
@@ -15,7 +15,7 @@ use alloc::vec::Vec;
 use core::ops::Range;
 use tepui_core::access::{Action, ImageName, Object, Rights};
 use tepui_core::scheduler::Event;
-use tepui_core::time::Time;
+use tepui_core::time::{Time, Wall};
 use tepui_network::Zone;
 use tepui_workload::Agent;
 
@@ -392,6 +392,39 @@ impl Services {
 }
 
 impl Services {
+    /// A warning for each image of an app that has too few copies, or that cannot be saved.
+    #[must_use]
+    pub fn image_warnings(&self) -> Vec<DataWarning> {
+        let failing = self.images.failing();
+        if failing.is_empty() {
+            return Vec::new();
+        }
+        let users = self.apps_by_image();
+        let warning = |(id, since): (&ImageId, Wall)| {
+            let copies = self.images.copies(id)?;
+            let state = match copies.hosts.len() {
+                0 => "is on no host",
+                count if count < copies.wanted => "is on only one host",
+                _ => "has no backup",
+            };
+            // No registry has a pushed image.
+            let is_critical = copies.hosts.is_empty() && id.is_pushed();
+            Some(DataWarning {
+                app: users.get(id)?.first()?.clone(),
+                is_critical,
+                is_about_backups: !is_critical,
+                is_note: false,
+                since,
+                text: format!(
+                    "Its image {} {state}, because {}. See `tepui images`.",
+                    id.repository,
+                    copies.failure?.trim_end_matches('.')
+                ),
+            })
+        };
+        failing.into_iter().filter_map(warning).collect()
+    }
+
     /// One page of the images of a group that the caller may see, and the number on all pages.
     #[must_use]
     pub fn list_images(
@@ -424,5 +457,26 @@ impl Services {
             self.images.view(id, used_by)
         });
         (views.collect(), listed.len())
+    }
+}
+
+#[cfg(test)]
+impl Services {
+    pub(crate) fn images(&self) -> &Images {
+        &self.images
+    }
+
+    /// Does for one image what a release of `/shop` does.
+    pub(crate) fn release_image(
+        &mut self,
+        id: &ImageId,
+        blobs: &[Blob],
+        agents: &[Arc<Agent>],
+        now: tepui_core::time::Now,
+        step: &mut crate::Writes,
+    ) {
+        let turn = &mut Turn { now, step };
+        self.add_image(id, blobs, &PathId::parse("/shop").unwrap(), turn);
+        self.demand_image(id, agents, turn);
     }
 }

@@ -15,6 +15,7 @@ mod evacuation;
 mod groups;
 mod health;
 mod hosts;
+mod images;
 mod ingress;
 mod intents;
 mod migration;

@@ -87,6 +87,11 @@ pub struct Flags {
     /// without a group applies to each other top-level group [default: no limit].
     #[arg(long, env = "TEPUI_VOLUME_LIMITS", value_name = "LIMITS", value_parser = volume_limits)]
     volume_limits: Option<VolumeLimits>,
+    /// The total size that the images of each top-level group may have in the cluster. Layers that
+    /// several images share count once.
+    #[arg(long, env = "TEPUI_IMAGE_SPACE", default_value = "50Gi", value_name = "SIZE",
+          value_parser = mib)]
+    image_space: u64,
     /// Whether a load balancer needs the permission 'balance' to send reports. Otherwise 'view' on
     /// the whole cluster suffices.
     #[arg(long, env = "TEPUI_REQUIRE_BALANCE_PERMISSION", default_value_t = true, num_args = 0..=1,
@@ -104,14 +109,16 @@ fn role(text: &str) -> Result<Role, String> {
     Role::new(text).map_err(|error| error.to_string())
 }
 
+fn mib(size: &str) -> Result<u64, String> {
+    tepui_formats::short::whole_mib(&size.into()).map_err(|why| why.to_string())
+}
+
 fn volume_limits(text: &str) -> Result<VolumeLimits, String> {
     const ENTRIES_MAX: usize = 1_000;
     let entries = Vec::from_iter(text.split(',').map(str::trim));
     if entries.len() > ENTRIES_MAX {
         return Err(format!("give at most {ENTRIES_MAX} limits"));
     }
-    let mib =
-        |size: &str| tepui_formats::short::whole_mib(&size.into()).map_err(|why| why.to_string());
     let mut limits = VolumeLimits::default();
     for entry in entries {
         let earlier = match entry.split_once('=') {
@@ -158,6 +165,7 @@ impl Flags {
             user: self.instance.default_user()?,
             keep_volumes: self.keep_volumes,
             volume_limits: self.volume_limits.clone().unwrap_or_default(),
+            image_space_mib: self.image_space,
             reclaim: match self.reclaim_volumes {
                 true => Reclaim::ByPermission,
                 false => Reclaim::Never,

@@ -124,6 +124,7 @@ impl From<tepui_apps::Error> for Error {
             | Rejected::NoVolume(_)
             | Rejected::NoDeployment(_) => Error::not_found(message),
             Rejected::Key(_) => Error::invalid_at("/key", message),
+            Rejected::Image(_) => Error::new(StatusCode::UNPROCESSABLE_ENTITY, message),
             Rejected::AppExists(_) | Rejected::GroupExists(_) | Rejected::Stale(_) => {
                 Error::new(StatusCode::CONFLICT, message)
             }

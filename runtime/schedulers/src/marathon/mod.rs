@@ -19,6 +19,7 @@
 //! | `usage` | the history and the metrics of what apps use |
 //! | `volumes` | how full volumes are, and whether their data is missing |
 //! | `agent_jobs` | the copies of volumes between agents: backups, moves and restores |
+//! | `images` | the calls that have agents resolve, keep and save images |
 //! | [`import`] | the command that copies definitions from Marathon and Chronos |
 
 mod addresses;
@@ -26,6 +27,7 @@ mod agent_jobs;
 mod deletions;
 mod error;
 mod events;
+mod images;
 pub mod import;
 mod load;
 mod polls;
@@ -80,6 +82,7 @@ pub fn start(instance: Instance<Services>, settings: Settings) -> Router {
     let unchecked = probes::start(&instance);
     load::start(&instance);
     agent_jobs::start(&instance, &settings.framework_name);
+    images::start(&instance, &settings.framework_name);
     let events = events::Events::start(&instance);
     routes::router(instance, events, unchecked, settings)
 }

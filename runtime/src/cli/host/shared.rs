@@ -23,6 +23,7 @@ const SHARED: &[(Role, &str)] = &[
     (Role::Service, "keep_volumes"),
     (Role::Service, "publishable_ports"),
     (Role::Service, "volume_limits"),
+    (Role::Service, "image_space"),
     (Role::Service, "reclaim_volumes"),
     (Role::Service, "require_balance_permission"),
     (Role::Cron, "mesos_role"),

@@ -424,6 +424,7 @@ impl<const PRESET: usize> Users for Simulated<PRESET> {
                 site.on_probe(cx, term, probe);
                 checks.catch_up(site, cx);
             }
+            Output::Images(_) => {}
             Output::Event(_, event) => {
                 site.on_event(cx, &event);
                 checks.run(site, cx, &|check, site, cx| {

@@ -79,8 +79,9 @@ pub(super) async fn save_state(
     expired: &[Arc<str>],
     repositories: &[Repository],
 ) -> Result<AgentResponse, AgentError> {
+    let names = repositories.iter().map(Repository::name);
     let save = Save {
-        repositories: repositories.iter().map(Repository::name).collect(),
+        repositories: names.chain([api::IMAGES_REPOSITORY.into()]).collect(),
         expired: expired.iter().map(ToString::to_string).collect(),
     };
     let master = statuses.borrow().master.clone();

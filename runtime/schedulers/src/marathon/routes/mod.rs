@@ -29,6 +29,7 @@ mod usage;
 mod volume_changes;
 mod volumes;
 
+pub use operations::agents::in_use as agents_in_use;
 pub use rights::{PATHS, need};
 
 use crate::instance::Instance;

@@ -110,6 +110,7 @@ pub async fn page<T: Send + 'static>(
         let mut warnings = Vec::new();
         if warns {
             warnings = services.data_warnings();
+            warnings.extend(services.image_warnings());
             warnings.retain(|warning| sees_all || sees(&caller, &warning.app));
         }
         let root = advises.then(|| services.group(&group)).flatten();

@@ -259,6 +259,7 @@ impl Bench {
         for output in step.outputs {
             match output {
                 Output::Probe(probe) => self.answer_probe(probe),
+                Output::Images(_) => {}
                 Output::Event(_, event) => self.record(event),
             }
         }

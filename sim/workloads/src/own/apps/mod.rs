@@ -300,7 +300,7 @@ impl Users for AppUsers {
             },
             Output::Event(_, Event::DeploymentSucceeded(_)) => self.proceed(cx),
             Output::Event(_, Event::DeploymentFailed(..)) => self.proceed(cx),
-            Output::Event(..) => {}
+            Output::Event(..) | Output::Images(_) => {}
         }
     }
 

@@ -4,6 +4,7 @@
 //! the permission that it needs.
 
 mod apps;
+mod images;
 mod reads;
 mod routing;
 mod volumes;
@@ -23,11 +24,17 @@ pub async fn answer(call: &Call, name: &str) -> Answer {
     if let Some(answer) = volumes::answer(call, name).await? {
         return Ok(answer);
     }
+    if let Some(answer) = images::answer(call, name).await? {
+        return Ok(answer);
+    }
     routing::answer(call, name).await?.ok_or_else(unknown)
 }
 
 /// Plans or applies the order in the request's body.
 pub async fn order(call: &Call, route: &str) -> Answer {
+    if route == tepui_api::schedulers::images::CHANGE {
+        return images::change(call).await;
+    }
     let body = call.raw_body().to_vec();
     let order = aside(body.len(), move || serde_json::from_slice(&body)).await?;
     let order: Order = order.map_err(|error| Error::malformed(error.to_string()))?;

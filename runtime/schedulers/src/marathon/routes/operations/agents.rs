@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tepui_api::model::{AgentState, host_alone};
 use tepui_api::routes::PREFIX;
-use tepui_api::view::AgentRow;
+use tepui_api::view::{AgentDetail, AgentRow};
 use tepui_apps::{AgentReport, Presence, UnusedResources};
 use tepui_core::ids::AgentId;
 use tepui_core::model::Domain;
@@ -64,6 +64,26 @@ pub async fn read(
         may_reconnect: rows.iter().any(|row| row.state.is_silent()),
         agents: rows.iter().filter_map(report).collect(),
     })
+}
+
+/// Reads a few agents that are in use, with their ports.
+pub async fn in_use(master: &str) -> Result<Vec<Arc<Agent>>, Error> {
+    let path = format!("agents?limit={READS_MAX}&q={}", encoded("state:in-use"));
+    let body = get(master, path).await?.unwrap_or_default();
+    let page: Page = serde_json::from_slice(&body).map_err(unavailable)?;
+    let mut reads = Vec::new();
+    for row in &page.items {
+        reads.push(get(master, format!("agents/{}", encoded(&row.agent_id))));
+    }
+    let with_port = |body: &[u8]| {
+        let detail: AgentDetail = serde_json::from_slice(body).ok()?;
+        let mut agent = report(&detail.row)?.agent;
+        Arc::make_mut(&mut agent).port = detail.address.rsplit_once(':')?.1.parse().ok()?;
+        Some(agent)
+    };
+    let bodies = futures_util::future::try_join_all(reads).await?;
+    let agents = bodies.iter().flatten().filter_map(|body| with_port(body));
+    Ok(agents.collect())
 }
 
 fn unavailable(why: impl std::fmt::Display) -> Error {
