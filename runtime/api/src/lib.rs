@@ -20,6 +20,7 @@
 //! | [`problems`] | the conditions that need an operator |
 //! | [`risks`] | capacity for losing a host or rack, and for rolling updates |
 //! | [`log`], [`terminal`] | the output of an app's tasks; a shell in a task |
+//! | [`oci`] | the names, manifests and errors of the masters' registry API |
 //! | [`link`] | the paths of the web UI's pages, which some responses contain |
 //! | `openapi` | generates `openapi.json`, only in tests |
 //! | `sample` | sample clusters for tests and previews, with the feature `sample` |
@@ -36,6 +37,7 @@ pub mod error;
 pub mod link;
 pub mod log;
 pub mod model;
+pub mod oci;
 #[cfg(test)]
 mod openapi;
 mod percent;

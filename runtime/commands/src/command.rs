@@ -35,6 +35,8 @@ pub enum Command {
     Volumes(Box<volumes::Flags>),
     /// Show or set the place outside the cluster for backups of volumes and of the cluster's state.
     Backups(Box<crate::act::backups::Flags>),
+    /// List, push and remove the images that the cluster keeps.
+    Images(Box<crate::act::images::Flags>),
     /// List tasks, or show one in detail. Finished tasks are included.
     Tasks(Box<tasks::Flags>),
     /// List agents, or show one in detail.
@@ -253,6 +255,7 @@ fn dispatch(command: &Command, around: &mut Environment<'_>) -> Result<(), Failu
         Command::Backups(flags) => {
             with(around, &flags.to, |at| crate::act::backups::run(at, flags))
         }
+        Command::Images(flags) => with(around, &flags.to, |at| crate::act::images::run(at, flags)),
         Command::Tasks(flags) => with(around, &flags.to, |at| tasks::run(at, flags)),
         Command::Agents(flags) => with(around, &flags.to, |at| agents::run(at, flags)),
         Command::Frameworks(flags) => with(around, &flags.to, |at| frameworks::run(at, flags)),

@@ -9,8 +9,6 @@ pub use crate::secure::Expect;
 
 use crate::link::Link;
 use crate::secure;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{AUTHORIZATION, HeaderName, HeaderValue};
@@ -304,7 +302,8 @@ async fn send_to(
 }
 
 /// The user who runs this process, according to `SUDO_USER` or `USER`.
-fn user() -> Option<HeaderValue> {
+#[must_use]
+pub fn user() -> Option<HeaderValue> {
     let names = ["SUDO_USER", "USER"].into_iter();
     let mut names = names.filter_map(|name| std::env::var(name).ok());
     names.find_map(|name| HeaderValue::from_bytes(name.as_bytes()).ok())
@@ -349,13 +348,8 @@ async fn send_by(
         }
     };
     let link = link.await.map_err(|error| failed(&error))?;
-    if let Some(login) = login
-        && link.authorization.is_none()
-    {
-        let login = HeaderValue::try_from(format!("Basic {}", STANDARD.encode(login)));
-        request
-            .headers_mut()
-            .insert(AUTHORIZATION, login.map_err(|error| failed(&error))?);
+    if let Some(login) = login.and_then(|login| link.basic_login(login)) {
+        request.headers_mut().insert(AUTHORIZATION, login);
     }
     link.send(request).await.map_err(|error| failed(&error))
 }

@@ -2,6 +2,8 @@
 
 use crate::dial::dial;
 use crate::secure::{self, Expect, Wire};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use http_body_util::BodyExt;
 use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::{Body, Bytes, Incoming};
@@ -10,7 +12,7 @@ use hyper::header::{AUTHORIZATION, HOST, HeaderValue};
 use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
-use std::convert::Infallible;
+use std::error::Error;
 use std::fs::File;
 use std::io;
 use std::net::SocketAddr;
@@ -76,10 +78,10 @@ async fn authorization_of(wire: &mut Wire) -> io::Result<Option<String>> {
 pub struct Link {
     host: HeaderValue,
     /// The `Authorization` header that this process sends to this server.
-    pub(crate) authorization: Option<HeaderValue>,
+    authorization: Option<HeaderValue>,
     /// Whether a secure process has fallen back to a plain connection.
     is_fallback: bool,
-    sender: SendRequest<UnsyncBoxBody<Bytes, Infallible>>,
+    sender: SendRequest<UnsyncBoxBody<Bytes, io::Error>>,
     pub(crate) task: AbortHandle,
 }
 
@@ -136,14 +138,24 @@ impl Link {
         })
     }
 
+    /// The `Authorization` for `USER:PASSWORD`. `None` if this process sends a token instead.
+    #[must_use]
+    pub fn basic_login(&self, login: &str) -> Option<HeaderValue> {
+        if self.authorization.is_some() {
+            return None;
+        }
+        HeaderValue::try_from(format!("Basic {}", STANDARD.encode(login))).ok()
+    }
+
     /// Sends the request, and waits for the head of the response. `Host` and `Authorization` are
     /// added if the request has none.
     ///
     /// # Errors
-    /// If the connection breaks, or the server's response is not valid HTTP.
+    /// If the connection breaks, the request's body fails, or the response is not valid HTTP.
     pub async fn send<B>(mut self, request: Request<B>) -> hyper::Result<Response<Incoming>>
     where
-        B: Body<Data = Bytes, Error = Infallible> + Send + 'static,
+        B: Body<Data = Bytes> + Send + 'static,
+        B::Error: Error + Send + Sync + 'static,
     {
         self.send_and_keep(request).await
     }
@@ -163,7 +175,8 @@ impl Link {
         mut request: Request<B>,
     ) -> hyper::Result<Response<Incoming>>
     where
-        B: Body<Data = Bytes, Error = Infallible> + Send + 'static,
+        B: Body<Data = Bytes> + Send + 'static,
+        B::Error: Error + Send + Sync + 'static,
     {
         let headers = request.headers_mut();
         headers.entry(HOST).or_insert(self.host.clone());
@@ -176,6 +189,7 @@ impl Link {
         if self.is_fallback && headers.get(AUTHORIZATION).is_some_and(is_token) {
             headers.remove(AUTHORIZATION);
         }
-        self.sender.send_request(request.map(B::boxed_unsync)).await
+        let request = request.map(|body| body.map_err(io::Error::other).boxed_unsync());
+        self.sender.send_request(request).await
     }
 }

@@ -4,7 +4,9 @@ pub use tepui_http::secure::key_digest as digest;
 
 use ring::rand::{SecureRandom, SystemRandom};
 
-pub(crate) fn random<const N: usize>() -> [u8; N] {
+/// Bytes that nobody can guess.
+#[must_use]
+pub fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     let filled = SystemRandom::new().fill(&mut bytes);
     filled.expect("the kernel has random numbers");

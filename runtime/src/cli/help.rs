@@ -28,7 +28,7 @@ pub(super) const ALL_GROUPS: [(&str, &str); 10] = [
     (
         "Apps and jobs",
         "apps jobs queue scale restart rollback promote pause resume destroy disable enable \
-         abort release volumes backups import",
+         abort release images volumes backups import",
     ),
     ("Network and domains", "network balancer domains acme"),
     ("Tasks", "tasks execute exec kill ls cat cp"),

@@ -41,6 +41,7 @@ mod output;
 mod package;
 mod programs;
 mod pulls;
+mod pushes;
 mod restarts;
 mod revocable;
 mod samples;

@@ -29,7 +29,7 @@ pub struct Options {
     pub ports: Vec<PortChoice>,
     /// What becomes of some mounted paths.
     pub mounts: Vec<MountChoice>,
-    /// Where built images are pushed, as `HOST[:PORT][/PATH]`.
+    /// Where built images are pushed, as `HOST[:PORT][/PATH]`. The default is the cluster.
     pub registry: Option<String>,
     /// Whether services with `build` run their `image` as it is.
     pub skips_builds: bool,

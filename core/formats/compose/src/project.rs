@@ -22,7 +22,7 @@ pub struct Project {
     pub files: Vec<String>,
     /// The services, in the order of the group's apps.
     pub services: Vec<Service>,
-    /// The images to build. Until [`Self::set_image`], their apps have placeholders.
+    /// The images to build, in order. Their apps have placeholders until [`Self::set_image`].
     pub builds: Vec<Build>,
     /// What is ignored, or differs from Docker.
     pub notes: Vec<Remark>,
@@ -89,6 +89,10 @@ pub struct Build {
     pub apps: Vec<usize>,
     /// Where the image is pushed, without a tag.
     pub repository: String,
+    /// The names that the image gets in the builder, as in Compose. There is at least one.
+    pub tags: Vec<String>,
+    /// The indices of the earlier builds whose images the Dockerfile uses.
+    pub bases: Vec<usize>,
     /// The absolute path of the context.
     pub context: String,
     /// The absolute path of the Dockerfile. `None` if it is inline.

@@ -1,5 +1,6 @@
 //! What becomes of projects. `tepui-project` compares the reading of their files with Compose's.
 
+mod builds;
 mod domains;
 mod meaning;
 
@@ -217,7 +218,7 @@ fn each_refusal_has_its_place_and_an_alternative() {
         ("ports: [80:80]", "ports[0]", "--domain web="),
         ("ports: [5432:5432]", "ports[0]", "--port 5432=5432"),
         ("ports: [53:53/udp]", "ports[0]", "--port 53/udp=none"),
-        ("build: .", "build", "--registry"),
+        ("build: https://a.example/b.git", "build", "clone"),
         ("network_mode: service:db", "network_mode", "pod"),
         ("enviroment: {A: b}", "enviroment", "environment"),
         ("command: ${A:?for the key}", "command", "for the key"),

@@ -88,6 +88,7 @@ fn of_view(path: &str, name: &str) -> &'static str {
         ("tasks/*/*/download", "from") => "The first byte. With it, the status is 206.",
         ("sandboxes", "name") => "The name of the app or job, or the id of the task.",
         ("backups", "name") => "Lists only the backups of this app or named volume.",
+        ("images", "group") => "Lists only the images of this group or app, such as `/shop`.",
         ("map", "group") | (_, "by") => "Groups by `zone`, `region` or an attribute's name.",
         ("map/agent", "group") => "The group's name.",
         (_, "index") => "The agent's position in the group's `cells`, from 0.",

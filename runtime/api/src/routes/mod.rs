@@ -11,6 +11,7 @@ pub mod apps;
 pub mod change;
 pub mod cluster;
 pub mod define;
+pub mod images;
 pub mod jobs;
 mod map;
 pub mod operations;
@@ -53,6 +54,7 @@ use apps::{AppList, OneApp};
 use change::{ChangeRequest, Changed};
 use cluster::{Capacity, Meanings};
 use define::Edited;
+use images::{Images, RemoveImage, RemovedImage};
 use jobs::JobList;
 use operations::{CancelRequest, Cancellation, Operations};
 use sandboxes::Recalled;
@@ -223,6 +225,11 @@ routes! {
     /// Lists the backups of volumes.
     list_backups = Get "backups" [framework, name, after]:
         ViewApps on All => volumes::backups -> Backups;
+    /// Lists the images that the cluster keeps, with their copies.
+    list_images = Get "images" [group, offset, limit]: ViewApps on All => images::list -> Images;
+    /// Removes a tag of a pushed image, or by its digest the image with all its tags.
+    remove_image = Post "images/remove":
+        UpdateApps on All => images::remove(RemoveImage) -> RemovedImage;
     /// Lists jobs, or their definitions.
     list_jobs = Get "jobs" [framework, q, status, offset, limit, definitions]:
         ViewJobs on All => jobs::list -> JobList;

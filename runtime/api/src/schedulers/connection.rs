@@ -63,6 +63,18 @@ impl Api {
         all.find(|api| api.name() == name)
     }
 
+    /// The frameworks that serve this API. The first is the default scheduler.
+    #[must_use]
+    pub fn schedulers(self, cluster: &Cluster) -> Vec<&Framework> {
+        let mut all: Vec<&Framework> = cluster
+            .frameworks()
+            .values()
+            .filter(|one| one.api == Some(self) && one.state != FrameworkState::Ended)
+            .collect();
+        all.sort_by_key(|one| (&*one.name != self.name(), one.registered_at, &one.id));
+        all
+    }
+
     /// `apps` or `jobs`, which is also the path of their list.
     #[must_use]
     pub const fn things(self) -> &'static str {
@@ -262,13 +274,7 @@ impl<'a> Connection<'a> {
     /// Selects a scheduler. `selector` is its framework's id or name, or empty for the default
     /// scheduler. Returns `None` if there is no such scheduler.
     pub fn open(context: &Context<'a>, api: Api, selector: &str) -> Option<Connection<'a>> {
-        let mut all: Vec<&Framework> = context
-            .cluster
-            .frameworks()
-            .values()
-            .filter(|one| one.api == Some(api) && one.state != FrameworkState::Ended)
-            .collect();
-        all.sort_by_key(|one| (&*one.name != api.name(), one.registered_at, &one.id));
+        let mut all = api.schedulers(context.cluster);
         let is_selected = |one: &&Framework| [&*one.id, &*one.name, ""].contains(&selector);
         let framework = all.remove(all.iter().position(is_selected)?);
         let others = all

@@ -8,11 +8,12 @@
 //! `POST /tepui/v1/image-change`. Its answer is an [`ImageResult<()>`], which is sent once the
 //! change is stored. An [`ImageRefusal`] has the status 200, so that it keeps its type.
 
-use super::Call;
 use super::protocol::{PREFIX, Question};
+use super::{Call, Reply};
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
-pub use tepui_apps::api::Blob;
+pub use tepui_apps::Blob;
+use tepui_core::access::CLUSTER_REGISTRY;
 
 /// The name of the route that applies an [`ImageChange`].
 pub const CHANGE: &str = "image-change";
@@ -116,6 +117,17 @@ pub struct FoundBlob {
 pub enum Reference {
     Tag(String),
     Digest(String),
+}
+
+impl Reference {
+    /// The name for definitions, such as `tepui.internal/shop/web:v7`.
+    #[must_use]
+    pub fn name_in(&self, repository: &str) -> String {
+        match self {
+            Reference::Tag(tag) => format!("{CLUSTER_REGISTRY}/{repository}:{tag}"),
+            Reference::Digest(digest) => format!("{CLUSTER_REGISTRY}/{repository}@{digest}"),
+        }
+    }
 }
 
 /// Asks for a manifest or an index.
@@ -254,7 +266,33 @@ pub struct PushedManifest {
     pub children: Vec<Blob>,
 }
 
+impl ImageChange {
+    /// The sentence about the finished change. `None` for the steps that prepare a push.
+    #[must_use]
+    pub fn done(&self) -> Option<String> {
+        match &self.action {
+            ImageAction::RecordBlob { .. } | ImageAction::MountBlob { .. } => None,
+            ImageAction::PushManifest(pushed) => {
+                let name = Reference::Tag(pushed.tag.clone()?).name_in(&self.repository);
+                Some(format!("Pushed {name}@{}.", pushed.manifest.digest))
+            }
+            ImageAction::Remove(reference) => {
+                Some(format!("Removed {}.", reference.name_in(&self.repository)))
+            }
+        }
+    }
+}
+
 impl Call {
+    /// Like [`Call::event`], for an [`ImageChange`].
+    pub(super) fn image_event(&self, reply: &Reply) -> Option<String> {
+        if self.path.strip_prefix(PREFIX) != Some(CHANGE) {
+            return None;
+        }
+        reply.read::<ImageResult<()>>().ok()?.ok()?;
+        serde_json::from_str::<ImageChange>(&self.body).ok()?.done()
+    }
+
     /// The call that applies `change`.
     #[must_use]
     pub fn image_change(change: &ImageChange) -> Call {

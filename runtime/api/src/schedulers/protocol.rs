@@ -161,7 +161,7 @@ impl Call {
     #[must_use]
     pub fn event(&self, reply: &Reply) -> Option<String> {
         if !self.applies() {
-            return None;
+            return self.image_event(reply);
         }
         match reply.read() {
             Ok(Outcome::Applied(done)) if !done.repeated && !done.done.is_empty() => {

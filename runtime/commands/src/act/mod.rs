@@ -4,6 +4,7 @@
 pub mod agents;
 pub mod backups;
 pub mod hosts;
+pub mod images;
 pub mod maintenance;
 pub mod moves;
 pub mod notify;

@@ -91,9 +91,9 @@ pub const FOREIGN_COMMANDS: &[(&str, &str)] = &[
         "`tepui init` creates a cluster, and `tepui join` adds a host to it.",
     ),
     (
-        "image images pull push rmi registry",
-        "Agents pull the `image` of an app themselves, and `tepui apps ID` shows it. Tepui \
-         has no registry.",
+        "pull push rmi registry",
+        "`tepui images` lists, pushes and removes the cluster's images. Agents pull the `image` \
+         of an app themselves.",
     ),
     (
         "build",

@@ -192,6 +192,17 @@ pub const NOUNS: &[Noun] = &[
         ..PLAIN
     },
     Noun {
+        names: &["images", "image"],
+        command: "images",
+        verbs: [
+            Runs("images list"),
+            Runs("images list"),
+            Elsewhere("`tepui images push NAME` adds an image, or moves its tag."),
+            Runs("images remove"),
+        ],
+        ..PLAIN
+    },
+    Noun {
         names: &["secret", "secrets"],
         command: "secret",
         verbs: [

@@ -289,7 +289,8 @@ fn served(
     let router = gate
         .with_routes(http::needs::pages())
         .guard(router, http::needs::need)
-        .layer(axum::middleware::from_fn(http::api::errors::as_json));
+        .layer(axum::middleware::from_fn(http::api::errors::as_json))
+        .layer(axum::middleware::from_fn(http::api::oci::with_format));
     Ok((flags.limits.serve(router, flags.guard()?), translator))
 }
 

@@ -25,6 +25,7 @@ pub fn of_master(master: &MasterHttp) -> Routes {
         .merge(crate::backups::router(master.clone()))
         .merge(crate::notify::router(master.clone()))
         .merge(api::router(master.clone()))
+        .merge(api::oci::router(master.clone()))
         .map(|router| router.fallback(async || not_found()))
 }
 

@@ -21,6 +21,9 @@ pub fn need(head: &Parts) -> Option<Need> {
     if path == super::host_addresses::PATH {
         return Some(Need::Node);
     }
+    if super::api::oci::is_own(path) {
+        return Some(Need::Partly(Action::UpdateApps));
+    }
     web_ui_need(path).or_else(|| mesos_need(&head.method, path))
 }
 

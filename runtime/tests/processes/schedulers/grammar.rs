@@ -95,6 +95,7 @@ fn every_list_has_the_shared_flags() {
         "tasks",
         "volumes",
         "backups",
+        "images",
         "secrets",
         "domains",
         "balancers",

@@ -8,6 +8,7 @@ use crate::project::Build;
 use crate::remark::Remark;
 use serde_json::json;
 use std::collections::BTreeMap;
+use tepui_core::access::CLUSTER_REGISTRY;
 
 pub(super) fn apply(drafts: &mut [Draft], cx: &mut Context<'_>) -> Vec<Build> {
     let mut builds: Vec<Build> = Vec::new();
@@ -31,10 +32,22 @@ pub(super) fn apply(drafts: &mut [Draft], cx: &mut Context<'_>) -> Vec<Build> {
                 &build.flags,
             )
         };
-        let position = builds.iter().position(is_same).unwrap_or_else(|| {
-            builds.push(build);
-            builds.len() - 1
-        });
+        let position = match builds.iter().position(is_same) {
+            Some(position) => {
+                let shared = &mut builds[position];
+                if !shared.tags.contains(&build.tags[0]) {
+                    shared.tags.extend(build.tags);
+                }
+                if shared.repository.is_empty() {
+                    shared.repository = build.repository;
+                }
+                position
+            }
+            None => {
+                builds.push(build);
+                builds.len() - 1
+            }
+        };
         builds[position].apps.push(index);
         built.insert(with_tag(draft), position);
     }
@@ -45,7 +58,14 @@ pub(super) fn apply(drafts: &mut [Draft], cx: &mut Context<'_>) -> Vec<Build> {
             builds[*position].apps.push(index);
         }
     }
-    builds
+    for build in builds.iter_mut().filter(|one| one.repository.is_empty()) {
+        let apps = build.apps.iter().map(|index| &drafts[*index]);
+        // Users know an image by the service that keeps running it.
+        let owner = apps.min_by_key(|draft| draft.is_step());
+        let id = &owner.expect("a build has an app").id;
+        build.repository = format!("{CLUSTER_REGISTRY}{}/{id}", cx.model.id);
+    }
+    super::build_order::sorted(&builds, drafts, cx)
 }
 
 fn with_tag(draft: &Draft) -> String {
@@ -91,22 +111,17 @@ fn of_service(draft: &mut Draft, cx: &mut Context<'_>) -> Result<Option<Build>, 
         return Ok(None);
     }
     let build = read(node, &service, cx)?;
-    match repository {
-        _ if cx.options.skips_builds => Err(node.remark("needs an image with --no-build")),
-        Some(repository) => Ok(Some(Build {
-            repository,
-            ..build
-        })),
-        None => Err(node.remark(format!(
-            "needs a registry from which the hosts can pull the image. Add `--registry \
-             HOST/PATH`{}",
-            if image.is_some() {
-                ", or `--no-build` to run the image as it is"
-            } else {
-                ""
-            }
-        ))),
+    if cx.options.skips_builds {
+        return Err(node.remark("needs an image with --no-build"));
     }
+    // A name with a digest cannot be a tag.
+    let tag = image.filter(|image| !image.contains('@')).unwrap_or(&name);
+    Ok(Some(Build {
+        // The name in the cluster depends on all services that share the build.
+        repository: repository.unwrap_or_default(),
+        tags: vec![tag.into()],
+        ..build
+    }))
 }
 
 /// The image without its tag, if it names a registry. Pushing to Docker Hub is never a guess,

@@ -1,5 +1,6 @@
 //! Turns the model of a project into a group. It continues after a refusal, to report all of them.
 
+mod build_order;
 mod builds;
 mod environment;
 mod extension;

@@ -36,13 +36,16 @@ fn alerts(session: &mut Session<'_, '_>) -> Result<Vec<RoutingAlert>, Failure> {
     Ok(list.routing_alerts)
 }
 
-fn write_json(session: &mut Session<'_, '_>, value: &impl Serialize) -> Result<(), Failure> {
+pub(super) fn write_json(
+    session: &mut Session<'_, '_>,
+    value: &impl Serialize,
+) -> Result<(), Failure> {
     let json = serde_json::to_string(value).expect("plain data");
     session.say(format_args!("{}", json_line(&json)))
 }
 
 /// Writes a table at its full width, since a truncated name or address would be useless.
-fn write_table<const N: usize>(
+pub(super) fn write_table<const N: usize>(
     session: &mut Session<'_, '_>,
     titles: [&'static str; N],
     rows: impl Iterator<Item = [Cell; N]>,
@@ -54,7 +57,10 @@ fn write_table<const N: usize>(
 }
 
 /// Writes problems below a table, in full, because each ends with its fix.
-fn write_problems(session: &mut Session<'_, '_>, problems: &[String]) -> Result<(), Failure> {
+pub(super) fn write_problems(
+    session: &mut Session<'_, '_>,
+    problems: &[String],
+) -> Result<(), Failure> {
     for problem in problems {
         session.say(format_args!("! {}", plain(problem)))?;
     }

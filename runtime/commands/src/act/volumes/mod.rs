@@ -4,7 +4,7 @@ pub(super) mod backups;
 mod change;
 pub(super) mod checks;
 pub(super) mod named;
-mod transfer;
+pub(super) mod transfer;
 
 use super::Consent;
 use super::agents::host_names;

@@ -17,6 +17,7 @@ mod forward;
 mod login;
 mod mirror;
 pub mod next_change;
+pub mod oci;
 mod operations;
 mod outputs;
 pub mod problems;

@@ -82,7 +82,7 @@ pub(crate) async fn call(
 
 /// Sends one call. `login` is sent only if the scheduler asks for authentication, because the
 /// password may be meant for a proxy in front of the masters.
-async fn exchange(
+pub(super) async fn exchange(
     address: &str,
     caller: &Caller,
     call: &Call,

@@ -233,6 +233,9 @@ fn assert_errors(client: &mut Client) {
     let restart = json!({ "do": "restart", "app": "/pod", "force": true, "expect": "0" });
     client.fails("apply_change", &restart, "preview_outdated");
     client.fails("apply_act", &json!({ "do": "fly" }), "unsupported");
+    client.fails("remove_image", &json!({ "image": "a:b" }), "not_found");
+    // Only agents that run as root keep images, so the tests of the host remove one.
+    client.covered.insert("remove_image".into());
 }
 
 #[test]

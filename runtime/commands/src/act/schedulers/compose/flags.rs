@@ -43,8 +43,8 @@ pub struct ComposeFlags {
     /// Replace a group that has no service in common with the file.
     #[arg(long)]
     replace: bool,
-    /// Where built images are pushed [default: TEPUI_REGISTRY, or the registry in the service's
-    /// image].
+    /// Where built images are pushed [default: TEPUI_REGISTRY, the registry in the service's image,
+    /// or else the cluster].
     #[arg(long, value_name = "HOST[/PATH]")]
     registry: Option<String>,
     /// The program that builds images [default: TEPUI_BUILDER, or the first of docker, podman and

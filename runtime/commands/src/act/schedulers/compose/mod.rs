@@ -97,7 +97,7 @@ pub(super) fn run(
             let why = "there is no terminal to confirm the change on: add --yes, or --dry-run";
             return Err(Failure::new(code::REFUSED, why));
         }
-        let builder = Builder::find(flags.compose.builder.as_deref())?;
+        let mut builder = Builder::find(flags.compose.builder.as_deref(), &project.builds)?;
         for (build, digest) in builds {
             let image = builder.build_and_push(session, &build)?;
             // Other sources can give the same image, whose apps must not restart.
@@ -343,8 +343,8 @@ fn reuse_images(
     builds_all: bool,
 ) -> Vec<(Build, Option<String>)> {
     let mut open = Vec::new();
-    for build in project.builds.clone() {
-        let digest = sources::digest(&build);
+    let digests = sources::digests(&project.builds);
+    for (build, digest) in project.builds.clone().into_iter().zip(digests) {
         match running_build(project, &build, deployed) {
             Some((image, Some(old))) if digest.as_deref() == Some(old) && !builds_all => {
                 project.set_image(&build, image, Some(old));

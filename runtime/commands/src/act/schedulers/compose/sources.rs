@@ -10,8 +10,17 @@ use tepui_compose::Build;
 const FILES_MAX: usize = 20_000;
 const BYTES_MAX: u64 = 256 << 20;
 
-/// A digest of the context, the Dockerfile and the flags. `None` if they cannot all be read.
-pub(super) fn digest(build: &Build) -> Option<String> {
+/// For each build, a digest of its context, its Dockerfile, its flags, and the sources of its
+/// bases. `None` if they cannot all be read.
+pub(super) fn digests(builds: &[Build]) -> Vec<Option<String>> {
+    let mut digests = Vec::new();
+    for build in builds {
+        digests.push(digest(build, &digests));
+    }
+    digests
+}
+
+fn digest(build: &Build, earlier: &[Option<String>]) -> Option<String> {
     let mut sum = Context::new(&SHA256);
     let mut add = |bytes: &[u8]| {
         sum.update(&(bytes.len() as u64).to_be_bytes());
@@ -19,6 +28,9 @@ pub(super) fn digest(build: &Build) -> Option<String> {
     };
     add(build.repository.as_bytes());
     build.flags.iter().for_each(|flag| add(flag.as_bytes()));
+    for &base in &build.bases {
+        add(earlier[base].as_ref()?.as_bytes());
+    }
     let root = Path::new(&build.context);
     match &build.dockerfile {
         Some(path) => add(&small_file(Path::new(path))?),
@@ -94,6 +106,7 @@ mod tests {
             dockerfile: Some(directory.path().join("Dockerfile").display().to_string()),
             ..Build::default()
         };
+        let digest = |build: &Build| super::digest(build, &[]);
         assert_eq!(digest(&build), None);
         write("Dockerfile", "FROM a");
         write(".dockerignore", "notes\r\n");
@@ -113,5 +126,10 @@ mod tests {
         let third = digest(&build);
         write("notes", "read");
         assert_ne!(digest(&build), third);
+        let mut on_top = build.clone();
+        on_top.bases = vec![0];
+        let before = digests(&[build.clone(), on_top.clone()]);
+        build.flags.clear();
+        assert_ne!(digests(&[build, on_top])[1], before[1]);
     }
 }
