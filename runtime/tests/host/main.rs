@@ -42,6 +42,7 @@ mod output;
 mod package;
 mod programs;
 mod pulls;
+mod pushes;
 mod restarts;
 mod revocable;
 mod samples;

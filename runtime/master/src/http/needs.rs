@@ -24,6 +24,9 @@ pub fn need(head: &Parts) -> Option<Need> {
     if let Some(need) = crate::images::need(path) {
         return Some(need);
     }
+    if super::api::oci::is_own(path) {
+        return Some(Need::Partly(Action::UpdateApps));
+    }
     web_ui_need(path).or_else(|| mesos_need(&head.method, path))
 }
 
