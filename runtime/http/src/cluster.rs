@@ -9,8 +9,6 @@ pub use crate::secure::Expect;
 
 use crate::link::Link;
 use crate::secure;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{AUTHORIZATION, HeaderName, HeaderValue};
@@ -310,7 +308,9 @@ pub fn user_name() -> Option<String> {
     names.find_map(|name| std::env::var(name).ok())
 }
 
-fn user() -> Option<HeaderValue> {
+/// [`user_name`] as the value of a header.
+#[must_use]
+pub fn user() -> Option<HeaderValue> {
     HeaderValue::from_bytes(user_name()?.as_bytes()).ok()
 }
 
@@ -353,13 +353,8 @@ async fn send_by(
         }
     };
     let link = link.await.map_err(|error| failed(&error))?;
-    if let Some(login) = login
-        && link.authorization.is_none()
-    {
-        let login = HeaderValue::try_from(format!("Basic {}", STANDARD.encode(login)));
-        request
-            .headers_mut()
-            .insert(AUTHORIZATION, login.map_err(|error| failed(&error))?);
+    if let Some(login) = login.and_then(|login| link.basic_login(login)) {
+        request.headers_mut().insert(AUTHORIZATION, login);
     }
     link.send(request).await.map_err(|error| failed(&error))
 }

@@ -120,6 +120,9 @@ pub enum Error {
     /// The project has no release with this number (HTTP 404).
     #[error("{0} has no release {1}. `tepui releases {0}` lists those that are kept.")]
     NoRelease(PathId, u32),
+    /// A request about images is refused, or a release does not fit its team's space (HTTP 422).
+    #[error("{0}")]
+    Image(super::ImageRefusal),
 }
 
 impl Error {

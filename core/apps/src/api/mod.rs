@@ -3,6 +3,7 @@
 
 mod adaptive;
 mod backup;
+mod copies;
 mod denial;
 mod deployment;
 mod error;
@@ -16,6 +17,7 @@ mod pod;
 mod probe;
 mod procedure;
 mod release;
+mod push;
 mod request;
 mod routing;
 mod setup;
@@ -31,6 +33,10 @@ pub use backup::{
     Availability, Backup, BackupCommand, BackupContents, BackupCopy, BackupJob, BackupLabel,
     BackupListing, BackupOrigin, BackupRequest, BackupStatus, BackupView, CopyFailure,
     StoredBackup, Verification,
+};
+pub use copies::{
+    CopyReport, IMAGE_PLACE_TIMEOUT, ImageCall, ImageCallId, ImageFetch, ImagePlaceWork,
+    ImageRequest, ImageWork, KEEP_TIMEOUT, KeepResult, KeptImage,
 };
 pub use denial::Denial;
 pub use deployment::{Action, ActionKind, AppDifference, Deployment, DeploymentId, DeploymentView};
@@ -57,6 +63,10 @@ pub use procedure::{
     VolumePlan, VolumeProcedure, VolumeWork,
 };
 pub use release::{PlannedRelease, Pulls, Release, ReleaseOrder, ReleaseOrigin, ReleaseState};
+pub use push::{
+    CopiesView, ImageAction, ImageCause, ImageChange, ImageRefusal, ImageView, LocatedBlob,
+    LocatedImage, PushedManifest, Reference, UploadTargets,
+};
 pub use request::{
     Affected, Answer, AppChange, Change, Changed, GroupUpdate, Mode, Reply, Request, Selection,
 };
