@@ -5,6 +5,7 @@
 //! - [`marathon`], [`chronos`]: the readers and writers, with the details that the APIs need.
 //! - [`short`]: the short forms that apps and jobs share, and errors in their terms.
 //! - [`options`]: Docker's options, which apps, pods and jobs share.
+//! - [`job_like_app`]: a job in the surroundings of an app.
 //! - [`Hints`]: what is accepted in a definition, but will not do what it says.
 //! - [`TaskIdParts`]: the app, the instance and the container in a task's id.
 //!
@@ -23,6 +24,7 @@ pub mod options;
 mod plain;
 mod repeats;
 pub mod short;
+mod surroundings;
 mod task_id;
 
 pub use files::{
@@ -30,6 +32,7 @@ pub use files::{
 };
 pub use hints::Hints;
 pub use repeats::split_at_repeats;
+pub use surroundings::job_like_app;
 pub use task_id::TaskIdParts;
 
 /// Ends the error for an invalid mode of a secret file.

@@ -286,8 +286,9 @@ fn script(scenario: &Scenario, entry: &Apps, directory: &Path) -> Result<AppScri
     };
     reader.note_volumes();
     reader.note_domains();
-    let sources = sources::collect(directory, &entry.files, &entry.definitions)
-        .map_err(|error| error.to_string())?;
+    let sources =
+        sources::of_workload(scenario, directory, &entry.files, &entry.definitions, false)
+            .map_err(|error| error.to_string())?;
     if let Some(job) = sources.iter().find(|source| source.is_job()) {
         return Err(job.error("this is a job: list it in the workload `jobs`"));
     }

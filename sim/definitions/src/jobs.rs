@@ -110,7 +110,7 @@ pub(crate) fn logic(
 
 fn script(scenario: &Scenario, entry: &Jobs, directory: &Path) -> Result<JobScript, String> {
     let mut validator = validator(&Config::default());
-    let sources = sources::collect(directory, &entry.files, &entry.definitions)
+    let sources = sources::of_workload(scenario, directory, &entry.files, &entry.definitions, true)
         .map_err(|error| error.to_string())?;
     if let Some(other) = sources.iter().find(|source| !source.is_job()) {
         return Err(other.error("a job has a \"name\" and no \"id\": list apps in `apps`"));

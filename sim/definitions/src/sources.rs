@@ -99,6 +99,30 @@ pub fn collect(
     Ok(sources)
 }
 
+/// Like [`collect`], for a workload. If both `apps` and `jobs` list a file, as they must for a
+/// Compose file with a schedule, each takes its own kind of definitions from it.
+pub(crate) fn of_workload(
+    scenario: &Scenario,
+    directory: &Path,
+    files: &[String],
+    inline: &[Value],
+    wants_jobs: bool,
+) -> Result<Vec<Source>, DefinitionError> {
+    let mut sources = Vec::new();
+    for file in files {
+        let is_shared = scenario.workload.iter().any(|other| match other {
+            Workload::Apps(other) => wants_jobs && other.files.contains(file),
+            Workload::Jobs(other) => !wants_jobs && other.files.contains(file),
+            _ => false,
+        });
+        let mut own = collect(directory, std::slice::from_ref(file), &[])?;
+        own.retain(|source| !is_shared || source.is_job() == wants_jobs);
+        sources.append(&mut own);
+    }
+    sources.extend(collect(directory, &[], inline)?);
+    Ok(sources)
+}
+
 /// The steps for apps and jobs, by their index in the scenario.
 pub(crate) fn steps(scenario: &Scenario) -> impl Iterator<Item = (usize, &AppStep)> {
     let steps = scenario.steps().enumerate();

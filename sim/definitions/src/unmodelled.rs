@@ -66,7 +66,7 @@ pub(crate) fn of_job(job: &Job) -> Option<String> {
         after: _, network: _, constraints: _, cpus: _, mem: _, disk: _, gpus: _, epsilon: _,
         retries: _, retry_delay: _, time_limit: _, catch_up: _, on_lost: _, disabled: _,
         concurrent: _, is_async: _, soft_error: _, high_priority: _, revocable: _, on_preempted: _,
-        conventions: _,
+        conventions: _, limits: _,
         // The hint about `networkGroup` covers this.
         segments: _,
     } = job;

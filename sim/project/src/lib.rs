@@ -70,13 +70,15 @@ pub fn is_compose(bytes: &[u8]) -> bool {
         && tepui_documents::text(bytes).is_ok_and(|text| tepui_compose::is_compose(&text))
 }
 
-/// Reads `bytes`, which are the content of the file at `path`. A Compose file becomes a group.
+/// Reads `bytes`, which are the content of the file at `path`. A Compose file becomes a group,
+/// which is followed by its jobs.
 ///
 /// # Errors
 /// The first mistake.
 pub fn for_prediction(path: &Path, bytes: &[u8]) -> Result<Predicted, Error> {
     let path = absolute(path);
     let mut predicted = Predicted::default();
+    let scope = Scope::around(&path, &Disk, &[]);
     if is_compose(bytes) {
         let options = Options {
             environment: environment(),
@@ -87,23 +89,31 @@ pub fn for_prediction(path: &Path, bytes: &[u8]) -> Result<Predicted, Error> {
         if let Some(refusal) = project.refusals.into_iter().next() {
             return Err(refusal.into());
         }
+        let mut jobs = project.jobs;
+        predicted.has_sealed = seal(&mut jobs.group, &scope)?;
         predicted.documents.push(project.group);
+        predicted.documents.extend(jobs.definitions()?);
         predicted.notes = project.notes;
     } else {
         predicted.documents = tepui_documents::read(bytes)?;
     }
-    let scope = Scope::around(&path, &Disk, &[]);
     for document in &mut predicted.documents {
         let definitions = match document {
             Value::Array(several) => &mut several[..],
             one => std::slice::from_mut(one),
         };
         for definition in definitions {
-            for unsealed in sealing::take(definition, &scope)? {
-                unsealed.insert(definition, &unsealed.stand_in());
-                predicted.has_sealed = true;
-            }
+            predicted.has_sealed |= seal(definition, &scope)?;
         }
     }
     Ok(predicted)
+}
+
+/// Puts stand-ins in place of the values to be sealed. Returns whether there were any.
+fn seal(definition: &mut Value, scope: &Scope<'_>) -> Result<bool, sealing::Invalid> {
+    let all = sealing::take(definition, scope)?;
+    for unsealed in &all {
+        unsealed.insert(definition, &unsealed.stand_in());
+    }
+    Ok(!all.is_empty())
 }

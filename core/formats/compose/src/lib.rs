@@ -1,4 +1,5 @@
-//! Reads a Compose project as an ordinary group of apps. No scheduler or agent knows Compose.
+//! Reads a Compose project as an ordinary group of apps, and jobs. No scheduler or agent knows
+//! Compose.
 //!
 //! [`read`] has two stages. `load` combines the files as the specification says: variables,
 //! overrides, `include`, `extends` and profiles. `translate` then turns each key into native ones,
@@ -8,6 +9,7 @@
 
 mod budget;
 mod files;
+mod jobs;
 mod load;
 mod node;
 mod options;
@@ -17,7 +19,8 @@ pub mod sealing;
 mod translate;
 
 pub use files::{FileError, FileKind, Files, Scope};
-pub use options::{DomainChoice, InvalidChoice, MountChoice, MountUse, Options, PortChoice};
+pub use jobs::Jobs;
+pub use options::{DomainChoice, InvalidChoice, MountChoice, MountUse, Once, Options, PortChoice};
 pub use project::{BUILD_LABEL, Build, Deployed, Mount, Port, Project, Service, Source};
 pub use remark::Remark;
 

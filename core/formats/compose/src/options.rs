@@ -38,6 +38,17 @@ pub struct Options {
     /// Whether the result is only simulated. A port, a path or a build that needs a decision is
     /// then left out with a note.
     pub is_prediction: bool,
+    /// Translate only this service, as a job without a schedule. The group must not be deployed.
+    pub once: Option<Once>,
+}
+
+/// A service that runs once.
+#[derive(Clone, Debug)]
+pub struct Once {
+    /// Its name in the file.
+    pub service: String,
+    /// Replaces its `command`, unless it is empty.
+    pub command: Vec<String>,
 }
 
 impl Options {

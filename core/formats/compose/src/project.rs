@@ -1,6 +1,8 @@
 //! The result of a translation, and what it needs to know about the running version.
 
+use crate::jobs::Jobs;
 use crate::remark::Remark;
+use crate::sealing::Invalid;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,11 +18,13 @@ pub const BUILD_LABEL: &str = "TEPUI_BUILD";
 pub struct Project {
     /// The group, with `sealedEnv` and `sealedFiles`. Do not deploy it if there are refusals.
     pub group: Value,
+    /// The services that are jobs. Their indices follow those of the group's apps.
+    pub jobs: Jobs,
     /// False if the name comes from the project's directory.
     pub has_own_name: bool,
     /// The names of the files that were read.
     pub files: Vec<String>,
-    /// The services, in the order of the group's apps.
+    /// The services, in the order of the group's apps and then of the jobs.
     pub services: Vec<Service>,
     /// The images to build. Until [`Self::set_image`], their apps have placeholders.
     pub builds: Vec<Build>,
@@ -85,7 +89,7 @@ pub enum Source {
 /// An image that one or more services build.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Build {
-    /// The indices of the group's apps that run the image.
+    /// The indices of the services that run the image: see [`Project::app`].
     pub apps: Vec<usize>,
     /// Where the image is pushed, without a tag.
     pub repository: String,
@@ -116,25 +120,53 @@ impl Project {
         self.group["id"].as_str().unwrap_or_default()
     }
 
+    fn app_count(&self) -> usize {
+        self.group["apps"].as_array().map_or(0, Vec::len)
+    }
+
+    /// For the index of a service that is a job, its index in [`Self::jobs`].
+    #[must_use]
+    pub fn job_index(&self, index: usize) -> Option<usize> {
+        index.checked_sub(self.app_count())
+    }
+
+    /// The service with this index as an app, even if it is a job.
+    #[must_use]
+    pub fn app(&self, index: usize) -> &Value {
+        match self.job_index(index) {
+            Some(index) => &self.jobs.group["apps"][index],
+            None => &self.group["apps"][index],
+        }
+    }
+
     /// The id of the app with this index.
     #[must_use]
     pub fn app_id(&self, index: usize) -> String {
         format!(
             "{}/{}",
             self.id(),
-            self.group["apps"][index]["id"].as_str().unwrap_or_default()
+            self.app(index)["id"].as_str().unwrap_or_default()
         )
     }
 
     /// Makes the apps of `build` run `image`, which was built from sources with this digest.
     pub fn set_image(&mut self, build: &Build, image: &str, digest: Option<&str>) {
         for &index in &build.apps {
-            let app = &mut self.group["apps"][index];
+            let app = match self.job_index(index) {
+                Some(index) => &mut self.jobs.group["apps"][index],
+                None => &mut self.group["apps"][index],
+            };
             app["image"] = json!(image);
             if let Some(digest) = digest {
                 app["labels"][BUILD_LABEL] = json!(digest);
             }
         }
+    }
+
+    /// Like [`Self::locate`], for a value in the group of [`Self::jobs`].
+    #[must_use]
+    pub fn locate_in_jobs(&self, invalid: &Invalid) -> Remark {
+        self.locate(&format!("/jobs{}", invalid.path), &invalid.message)
     }
 
     /// Finds the key of Compose that has caused a problem at `path` in the group.

@@ -1,6 +1,7 @@
 //! What becomes of projects. `tepui-project` compares the reading of their files with Compose's.
 
 mod domains;
+mod jobs;
 mod meaning;
 
 use crate::{Deployed, FileError, FileKind, Files, Options, Project, Scope, sealing};

@@ -9,7 +9,7 @@ use core::time::Duration;
 use serde_json::{Value, json};
 use tepui_jobs::{After, CatchUp, Job, OnLost, OnPreempted, Trigger};
 use tepui_workload::{
-    Constraint, Container, ContainerKind, Fetch, NamedNetwork, Network, Secrets, Volume,
+    Constraint, Container, ContainerKind, Fetch, Limit, NamedNetwork, Network, Secrets, Volume,
     VolumeSource,
 };
 
@@ -74,6 +74,7 @@ pub fn definition(job: &Job, default_user: &str) -> Value {
         network: _,
         network_group: _,
         segments: _,
+        limits: _,
         constraints: _,
         cpus: _,
         mem: _,
@@ -179,6 +180,12 @@ fn task(job: &Job, default_user: &str) -> Value {
     }
     if job.revocable {
         shown["revocable"] = json!(true);
+    }
+    for (name, limit) in job.limits.named() {
+        shown["resourceLimits"][name] = match limit {
+            Limit::Unlimited => json!("unlimited"),
+            Limit::AtMost(amount) => json!(amount.to_f64()),
+        };
     }
     add_secrets(&mut shown, &job.secrets);
     shown

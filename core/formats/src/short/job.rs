@@ -19,6 +19,7 @@ const DOCKER_KEYS: [&str; 6] = [
 impl Expanded {
     pub(super) fn job(&mut self) {
         self.resources("");
+        self.resources("/resourceLimits");
         self.job_variables();
         if let Some(user) = self.take_text("user", "backup") {
             self.put("user", "/runAsUser", user.into());

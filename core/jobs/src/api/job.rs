@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use tepui_core::resources::Scalar;
 use tepui_network::{Join, Segments, Zone};
 use tepui_workload::{
-    Constraint, Container, Conventions, Fetch, Mount, Network, Operator, Secrets,
+    Constraint, Container, Conventions, Fetch, Mount, Network, Operator, ResourceLimits, Secrets,
 };
 
 /// What starts a job.
@@ -208,6 +208,9 @@ pub struct Job {
     /// The segments within `network_group`. Without any, runs reach the whole top-level group.
     #[serde(default)]
     pub segments: Segments,
+    /// How much a run may use beyond `cpus` and `mem`.
+    #[serde(default)]
+    pub limits: ResourceLimits,
 }
 
 impl Job {
@@ -261,6 +264,7 @@ impl Job {
             on_preempted: OnPreempted::default(),
             conventions: None,
             segments: Segments::default(),
+            limits: ResourceLimits::default(),
         }
     }
 

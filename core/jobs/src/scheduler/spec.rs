@@ -108,6 +108,7 @@ fn bare(job: &Job) -> TaskSpec {
         network: job.network.clone(),
         time_limit: job.time_limit,
         secrets: job.secrets.clone(),
+        limits: job.limits,
         kill_grace: default_kill_grace(false, job.has_image()),
         conventions: job.conventions.unwrap_or(Conventions::Docker),
         ..TaskSpec::default()

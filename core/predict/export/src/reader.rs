@@ -75,6 +75,7 @@ pub fn without_program(job: &Job) -> Job {
         catch_up: _,
         on_lost: _,
         on_preempted: _,
+        limits: _,
         conventions: _,
         disabled,
         concurrent: _,

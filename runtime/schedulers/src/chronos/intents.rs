@@ -151,19 +151,20 @@ impl Api {
         Ok(())
     }
 
-    /// Checks that all nodes would enforce the segments of the new definitions.
+    /// Checks that all nodes would enforce the segments and limits of the new definitions.
     pub(super) fn check_segments(&self, wish: &Wish) -> Result<(), Refusal> {
         let posts = match &wish.intent {
             Intent::Post(posts) => &posts[..],
             _ => &[],
         };
         let mut jobs = posts.iter().map(|post| &post.job).chain(&wish.submitted);
-        if let Some(job) = jobs.find(|job| !job.segments.is_empty())
+        let is_new = |job: &Job| !job.segments.is_empty() || job.limits.named().next().is_some();
+        if let Some(job) = jobs.find(|job| is_new(job))
             && self.instance.status().has_nodes_before(wire::OF_0_4 + 1)
         {
             return Err(Refusal::from(format!(
-                "job {} cannot have segments while a node of release 0.4.0 would ignore them. \
-                 Upgrade all masters, agents and instances of `tepui cron` first",
+                "job {} cannot have segments or resourceLimits while a node of release 0.4.0 would \
+                 ignore them. Upgrade all masters, agents and instances of `tepui cron` first",
                 job.name
             )));
         }

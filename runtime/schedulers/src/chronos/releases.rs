@@ -5,6 +5,7 @@ use super::error::{Refusal, aside};
 use super::intents::Wish;
 use super::rights::forbidden;
 use super::{Api, Defaults, read};
+use crate::cli::CRON;
 use crate::hints::Hints;
 use crate::instance::{Unavailable, Update};
 use crate::rights::may_launch;
@@ -22,7 +23,7 @@ use tepui_workload::DefaultUser;
 /// The pause before a request is repeated that the scheduler could not handle.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Reads the jobs of an order for the job scheduler with the framework name `framework`. Checks
+/// Reads the jobs of an order for the job scheduler named `framework`, by default `chronos`. Checks
 /// all that does not depend on that scheduler's state, which checks again when it adopts them.
 /// `user` is the app scheduler's default user. Patterns in constraints make this slow, so do not
 /// call it in a scheduler's loop.
@@ -34,7 +35,12 @@ pub(crate) fn released_jobs(
     user: &DefaultUser,
 ) -> Result<ReleasedJobs, Refusal> {
     let invalid = |why: InvalidJobs| Refusal::from(why.to_string());
-    let scheduler = format!("{}/{framework}", crate::cli::CRON.command);
+    let framework = if framework.is_empty() {
+        CRON.api
+    } else {
+        framework
+    };
+    let scheduler = format!("{}/{framework}", CRON.command);
     let mut jobs = ReleasedJobs::new(scheduler, is_complete).map_err(invalid)?;
     for definition in definitions {
         let job = read::post(definition, &Defaults::default(), now())?.job;

@@ -4,6 +4,7 @@ mod builds;
 mod environment;
 mod extension;
 mod health;
+mod jobs;
 mod keys;
 mod mounts;
 mod names;
@@ -19,6 +20,7 @@ pub(crate) use names::label;
 
 use crate::budget::{Budget, NAME_BYTES_MAX};
 use crate::files::Scope;
+use crate::jobs::JobSettings;
 use crate::load::{Model, Usage};
 use crate::node::Node;
 use crate::options::Options;
@@ -44,6 +46,8 @@ struct Draft {
     app: Value,
     /// The places of the app's keys, with advice for a scheduler's error there.
     origins: BTreeMap<String, Remark>,
+    /// Set if the service becomes a job.
+    job: Option<JobSettings>,
 }
 
 impl Draft {
@@ -147,7 +151,9 @@ pub(crate) fn translate(
     cx.check(checked);
     let drafted = drafts(cx);
     let mut drafts = cx.check(drafted).unwrap_or_default();
+    jobs::prepare(&mut drafts, cx);
     order::add_pre_start(&mut drafts, cx);
+    drafts.sort_by_key(|draft| draft.job.is_some());
     let paid = drafts.iter().try_for_each(|draft| pay_for(draft, cx));
     if cx.check(paid).is_none() {
         drafts.clear();
@@ -169,7 +175,13 @@ pub(crate) fn translate(
     let volumes = storage::apply(&mut drafts, cx);
     ports::apply(&mut drafts, cx);
     environment::record_variables(&mut drafts, cx);
-    for draft in &mut drafts {
+    let app_count = app_count(&drafts);
+    let (apps, jobs) = drafts.split_at_mut(app_count);
+    for draft in jobs {
+        let applied = extension::apply(draft, cx);
+        cx.check(applied);
+    }
+    for draft in apps {
         for part in [health::apply, extension::apply, restart::apply] {
             let applied = part(draft, cx);
             cx.check(applied);
@@ -184,19 +196,27 @@ pub(crate) fn translate(
             .map(|node| ("/volumes".into(), node.remark(""))),
     );
     for (index, draft) in drafts.iter().enumerate() {
+        let start = match index.checked_sub(app_count) {
+            Some(index) => format!("/jobs/apps({index})"),
+            None => format!("/apps({index})"),
+        };
         let own = draft.origins.iter();
-        origins.extend(own.map(|(path, place)| (format!("/apps({index}){path}"), place.clone())));
+        origins.extend(own.map(|(path, place)| (format!("{start}{path}"), place.clone())));
     }
-    let (apps, services): (Vec<Value>, _) = drafts
+    let jobs = jobs::finish(&mut drafts[app_count..], cx);
+    let (mut apps, services): (Vec<Value>, _) = drafts
         .into_iter()
         .map(|draft| (draft.app, draft.facts))
         .unzip();
+    apps.truncate(app_count);
     let mut group = json!({ "id": model.id, "apps": apps, "volumes": volumes });
     let extended = extension::apply_to_group(&mut group, &model.root);
     cx.check(extended);
     check_size(&group, cx);
+    check_size(&jobs.group, cx);
     Project {
         group,
+        jobs,
         has_own_name: model.has_own_name,
         files: std::mem::take(&mut cx.files),
         services,
@@ -206,6 +226,11 @@ pub(crate) fn translate(
         refusals: in_order(std::mem::take(&mut cx.refusals)),
         origins,
     }
+}
+
+/// How many drafts become apps. They precede the jobs.
+fn app_count(drafts: &[Draft]) -> usize {
+    drafts.partition_point(|draft| draft.job.is_none())
 }
 
 /// Refuses a group that no scheduler would accept, before it is printed or copied.
@@ -262,6 +287,9 @@ fn drafts(cx: &mut Context<'_>) -> Result<Vec<Draft>, Remark> {
             return Err(node.remark(why));
         }
     }
+    if let Some(once) = &cx.options.once {
+        return Ok(vec![jobs::only(once, cx)?]);
+    }
     let mut drafts = Vec::new();
     for (name, node) in services {
         let profiles = node.items_of("profiles")?;
@@ -303,6 +331,7 @@ fn draft(name: &str, node: Node) -> Draft {
         },
         id,
         node,
+        job: None,
     }
 }
 
@@ -312,7 +341,8 @@ fn check_identity(drafts: &[Draft], cx: &mut Context<'_>) {
     let Some(other) = cx.deployed.apps.keys().next() else {
         return;
     };
-    if !cx.options.may_replace && !drafts.is_empty() && !drafts.iter().any(is_known) {
+    let may_replace = cx.options.may_replace || cx.options.once.is_some();
+    if !may_replace && !drafts.is_empty() && !drafts.iter().any(is_known) {
         let refusal = cx.whole().remark(format!(
             "the group {} runs other apps, such as {other}, and none of these services. Choose \
              another name with `--project NAME`, or remove those apps with `--replace`",

@@ -100,7 +100,10 @@ fn separate(drafts: &mut [Draft], memberships: &[Vec<String>], cx: &mut Context<
     }
     let distinct = BTreeSet::from_iter(members.iter().map(|(_, segments)| segments));
     let is_separate = |one: &&BTreeSet<String>| distinct.iter().any(|other| one.is_disjoint(other));
-    if !distinct.iter().any(is_separate) {
+    // A service that runs once is translated alone, so it follows the running services.
+    let mut running = cx.deployed.apps.values();
+    let follows = cx.options.once.is_some() && running.any(|app| !app["segments"].is_null());
+    if !follows && !distinct.iter().any(is_separate) {
         return;
     }
     let is_connected = |(index, _): &(usize, _)| {

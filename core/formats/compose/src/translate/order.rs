@@ -186,6 +186,12 @@ fn dependencies(
                 excerpt(name)
             )));
         };
+        if drafts[position].job.is_some() {
+            return Err(edge.remark(format!(
+                "{} has a schedule, so no service can wait for it: remove this entry",
+                excerpt(name)
+            )));
+        }
         *all.is_required.entry(position).or_default() |= is_required;
         let other = &mut drafts[position];
         match state {

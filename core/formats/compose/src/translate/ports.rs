@@ -98,7 +98,7 @@ pub(super) fn apply(drafts: &mut [Draft], cx: &mut Context<'_>) {
 
 /// Flags are not stored, so a run that lacks `--domain` would take the site offline.
 fn refuse_forgotten_domain(draft: &Draft, cx: &mut Context<'_>) {
-    if draft.native("publish").is_some() {
+    if draft.native("publish").is_some() || draft.job.is_some() {
         return;
     }
     let running = cx.running(draft).map(|app| app["publish"].clone());

@@ -94,6 +94,7 @@ pub fn post(value: &Value, defaults: &Defaults, now: Wall) -> Result<Post, Error
     };
     let read = options::read(&long.definition);
     options::add(&mut job, read.map_err(in_job)?);
+    job.limits = options::limits(&long.definition).map_err(in_job)?;
     Ok(Post {
         job: Arc::new(job),
         counters: counters(fields).map_err(in_job)?,

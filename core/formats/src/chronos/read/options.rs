@@ -1,11 +1,11 @@
 //! Reads the options of a job's container.
 
-use crate::marathon::read::Problems;
+use crate::marathon::{self, read::Problems};
 use crate::{options, short};
 use alloc::string::String;
 use serde_json::{Map, Value};
 use tepui_jobs::Job;
-use tepui_workload::{Container, ContainerKind, ContainerOptions};
+use tepui_workload::{Container, ContainerKind, ContainerOptions, ResourceLimits};
 
 /// Reads the options of the job `posted`, which is in its long form.
 pub(super) fn read(posted: &Value) -> Result<ContainerOptions, String> {
@@ -24,6 +24,16 @@ pub(super) fn read(posted: &Value) -> Result<ContainerOptions, String> {
     let problems = Problems::default();
     let mut read = ContainerOptions::default();
     options::apply(&problems.root(&given), &mut read);
+    match problems.into_described().first() {
+        Some(problem) => Err(short::describe(problem)),
+        None => Ok(read),
+    }
+}
+
+/// Reads `resourceLimits` as in an app.
+pub(super) fn limits(posted: &Value) -> Result<ResourceLimits, String> {
+    let problems = Problems::default();
+    let read = marathon::read::limits(&problems.root(posted).at("resourceLimits").if_set());
     match problems.into_described().first() {
         Some(problem) => Err(short::describe(problem)),
         None => Ok(read),

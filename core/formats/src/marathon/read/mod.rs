@@ -21,7 +21,7 @@ mod update;
 mod volumes;
 
 pub(crate) use adaptive::{AUTOSCALE_LABEL, ROLLOUT_LABEL};
-pub(crate) use app::EVERY_AGENT_LABEL;
+pub(crate) use app::{EVERY_AGENT_LABEL, limits};
 pub(crate) use backup::{BACKUP_LABEL, NAMED_PERIODS, PERIOD_UNITS};
 pub use change::{definition, group_change, new_app, new_pod};
 pub(crate) use checks::{HEALTH_PROTOCOLS, IMAGE_CHECK, shell_line};

@@ -6,7 +6,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use tepui_core::wire;
 use tepui_network::{JOIN_NAME, Join, Segments};
-use tepui_workload::{ContainerKind, Network, OptionProblem, Surroundings};
+use tepui_workload::{ContainerKind, Limit, Network, OptionProblem, Surroundings};
 
 const PARENTS_MAX: usize = 1_000;
 
@@ -66,7 +66,21 @@ impl Job {
             return Some(("constraint", error.to_string()));
         }
         let is_zero_limit = self.time_limit.is_some_and(|limit| limit.is_zero());
+        let is_below = |limit, amount| matches!(limit, Some(Limit::AtMost(most)) if most < amount);
+        let mut containers = self.container.iter();
+        let has_engine =
+            self.network_group.is_none() && containers.any(|own| own.kind == ContainerKind::Docker);
         first_problem([
+            (
+                is_below(self.limits.cpus, self.cpus) || is_below(self.limits.mem, self.mem),
+                "resourceLimits",
+                "a limit must not be less than the job's cpus or mem",
+            ),
+            (
+                has_engine && self.limits.named().next().is_some(),
+                "resourceLimits",
+                "they need a container of the type MESOS",
+            ),
             (self.cpus.is_zero(), "number of cpus", "use at least 0.001"),
             (self.mem.is_zero(), "amount of memory", "use more than 0"),
             (is_zero_limit, "time limit", "use more than 0, or no limit"),

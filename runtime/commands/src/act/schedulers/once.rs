@@ -37,7 +37,7 @@ const QUEUE_HINT: &str = "The command has not started yet. It waits for capacity
 pub struct OnceFlags {
     /// Run this command at most once, show its output, and return its exit code. Ctrl-C stops it.
     #[arg(last = true, value_name = "COMMAND", conflicts_with = "no_wait")]
-    words: Vec<String>,
+    pub(super) words: Vec<String>,
     #[command(flatten)]
     command: CommandFlags,
 }
@@ -126,8 +126,13 @@ fn amount(key: &str, text: &str) -> Result<f64, String> {
     number.ok_or_else(|| String::from("write a number"))
 }
 
+/// What makes the name of a temporary job unique.
+pub(super) fn new_id(session: &mut Session<'_, '_>) -> String {
+    format!("{}-{}", session.now().0, std::process::id())
+}
+
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
-    let id = format!("{}-{}", session.now().0, std::process::id());
+    let id = new_id(session);
     let wanted = job::Wanted {
         flags: &flags.once.command,
         words: &flags.once.words,
@@ -135,7 +140,17 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
         name: job::Name::Like(&format!("run-{id}")),
         suffix: &id,
     };
-    let definition = at_most_once(job::definition(session, &wanted)?);
+    let definition = job::definition(session, &wanted)?;
+    run_definition(session, definition, flags)
+}
+
+/// Creates a job that has no trigger, runs it once, and deletes it.
+pub(super) fn run_definition(
+    session: &mut Session<'_, '_>,
+    definition: Value,
+    flags: &Flags,
+) -> Result<(), Failure> {
+    let definition = at_most_once(definition);
     let create = Change::PutJob { definition };
     let job = create.name().to_owned();
     let of = &flags.common.of;

@@ -40,7 +40,7 @@ const OF_COMMANDS: [&str; 9] = [
 
 /// Flags of `tepui run`.
 #[derive(Clone, Debug, Default, Args)]
-#[command(group(ArgGroup::new("what").required(true).args(["file", "job", "words"])))]
+#[command(group(ArgGroup::new("what").required(true).multiple(true).args(["file", "job", "words"])))]
 pub struct Flags {
     /// A Compose file or its directory, a JSON or YAML file that defines apps, pods, groups or
     /// jobs, or - for standard input. Definitions are deployed in order, and replace existing ones.
@@ -58,6 +58,7 @@ pub struct Flags {
     pub(super) allowed_paths: Vec<PathBuf>,
     /// Run this job now, show its output, and return its exit code.
     #[arg(long, value_name = "NAME", conflicts_with_all = OF_COMMANDS)]
+    #[arg(conflicts_with_all = ["file", "words"])]
     job: Option<String>,
     #[command(flatten)]
     pub(super) once: OnceFlags,
@@ -77,6 +78,9 @@ pub struct Flags {
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
     match (&flags.file, &flags.job) {
+        (Some(_), _) if !flags.once.words.is_empty() && flags.compose.service.is_none() => Err(
+            Failure::usage("a file takes a command only with --service: add it, or remove one"),
+        ),
         (Some(file), _) => {
             let mut flags = flags.clone();
             flags.common.only_new = flags.only_new;

@@ -88,7 +88,9 @@ pub(super) fn apply(drafts: &mut [Draft], cx: &mut Context<'_>) -> Value {
             cx.refusals.push(refusal);
         }
     }
-    writers::apply(drafts, cx);
+    // Jobs always write beside the apps, and have no rolling update.
+    let app_count = super::app_count(drafts);
+    writers::apply(&mut drafts[..app_count], cx);
     Value::Object(storage.volumes)
 }
 
@@ -107,6 +109,10 @@ impl Storage {
             Source::Memory => {
                 draft.push("tmpfs", json!(mounts::memory(mount, node)?), node);
                 return Ok(true);
+            }
+            // Each run starts without the data of the last one, as with `docker compose run`.
+            Source::Anonymous if draft.job.is_some() && draft.app["readOnly"] != true => {
+                return Ok(false);
             }
             Source::Anonymous if draft.app["instances"].as_u64() > Some(1) => {
                 return Err(node.remark(

@@ -8,7 +8,7 @@ use tepui_project::{absolute, environment};
 /// What the user decides about a project outside its files.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Args)]
 #[command(next_help_heading = "Compose")]
-#[group(multiple = true, requires = "file", conflicts_with_all = ["job", "words"])]
+#[group(multiple = true, requires = "file", conflicts_with = "job")]
 pub struct ComposeFlags {
     /// The project's name, which is its group [default: COMPOSE_PROJECT_NAME, the file's name key,
     /// or on a terminal the directory's name].
@@ -28,6 +28,11 @@ pub struct ComposeFlags {
     /// Also run the services of this profile. May be repeated [default: COMPOSE_PROFILES].
     #[arg(long, value_name = "NAME")]
     profile: Vec<String>,
+    /// Run only this service, once, as `docker compose run` does. Show its output, and return its
+    /// exit code. A command after -- replaces the service's own.
+    #[arg(long, value_name = "NAME",
+          conflicts_with_all = ["domain", "port", "replace", "print", "no_wait", "only_new"])]
+    pub(in crate::act::schedulers) service: Option<String>,
     /// Read variables from this file instead of .env. May be repeated.
     #[arg(long = "env_file", value_name = "FILE")]
     env_file: Vec<PathBuf>,
@@ -57,7 +62,7 @@ pub struct ComposeFlags {
     /// Run each service's image as it is, instead of building it.
     #[arg(long = "no_build", conflicts_with = "build")]
     no_build: bool,
-    /// Print the project as a group, with its passwords, and deploy nothing.
+    /// Print the project as a group and its jobs, with its passwords, and deploy nothing.
     #[arg(long)]
     pub(super) print: bool,
 }
@@ -86,6 +91,7 @@ impl ComposeFlags {
             skips_builds: self.no_build,
             may_replace: self.replace,
             is_prediction: false,
+            once: None,
         }
     }
 }

@@ -3,6 +3,8 @@
 mod builder;
 mod checks;
 mod flags;
+mod jobs;
+mod once;
 mod sources;
 
 pub use flags::ComposeFlags;
@@ -50,7 +52,15 @@ pub(super) fn run(
         return Err(Failure::usage(why));
     }
     let has_found_file = flags.file.as_deref() != Some(path);
-    let options = flags.compose.options(&flags.allowed_paths, has_found_file);
+    let mut options = flags.compose.options(&flags.allowed_paths, has_found_file);
+    options.once = flags
+        .compose
+        .service
+        .clone()
+        .map(|service| tepui_compose::Once {
+            service,
+            command: flags.once.words.clone(),
+        });
     let file = absolute(path);
     let loaded = tepui_compose::read(&file, &Disk, &options).map_err(|one| refusal(&[one]))?;
     let consent = flags.common.consent;
@@ -65,6 +75,9 @@ pub(super) fn run(
             ..flags.data.added_to(&flags.common)
         },
     };
+    if options.once.is_some() {
+        return once::run(session, &loaded, &planner.scope, flags);
+    }
     let mut guess = planner.guess(session, &loaded)?;
     let current = match guess.as_mut().and_then(Guess::take_current) {
         Some(current) => current,
@@ -80,18 +93,23 @@ pub(super) fn run(
             &project.id()[1..]
         )));
     }
-    let builds = reuse_images(&mut project, &deployed, flags.compose.build);
+    let built = jobs::with_builds(session, &project, &deployed, flags);
+    let builds = reuse_images(&mut project, &built, flags.compose.build);
     say_services(session, &project, &builds);
     say_removed(session, &project, &deployed);
     if flags.compose.print {
-        let text = serde_json::to_string_pretty(&project.group).expect("keys are strings");
+        let printed = jobs::printed(&project, flags)?;
+        let text = serde_json::to_string_pretty(&printed).expect("keys are strings");
         return session.say(format_args!("{text}"));
     }
     let will_build = !consent.dry_run && !builds.is_empty();
     let (mut project, mut proposal) = match guess {
-        Some(guess) if guess.group == project.group => guess.planned?,
+        Some(guess) if guess.group == project.group && guess.jobs == project.jobs => {
+            guess.planned?
+        }
         _ => planner.plan(session, project, will_build)?,
     };
+    jobs::check(session, &project, flags)?;
     if will_build {
         if !consent.yes && !is_attended && !deployed.apps.is_empty() {
             let why = "there is no terminal to confirm the change on: add --yes, or --dry-run";
@@ -101,7 +119,7 @@ pub(super) fn run(
         for (build, digest) in builds {
             let image = builder.build_and_push(session, &build)?;
             // Other sources can give the same image, whose apps must not restart.
-            let same = running_build(&project, &build, &deployed).filter(|(old, _)| *old == image);
+            let same = running_build(&project, &build, &built).filter(|(old, _)| *old == image);
             let digest = same.map_or(digest.as_deref(), |(_, digest)| digest);
             project.set_image(&build, &image, digest);
         }
@@ -122,6 +140,7 @@ struct Planner<'a> {
 struct Guess {
     /// The group before it was sealed.
     group: Value,
+    jobs: tepui_compose::Jobs,
     planned: Result<(Project, Proposal), Failure>,
 }
 
@@ -151,10 +170,15 @@ impl Planner<'_> {
         }
         let will_build = !self.common.consent.dry_run && !project.builds.is_empty();
         let group = project.group.clone();
+        let jobs = project.jobs.clone();
         match self.plan(session, project, will_build) {
             // Another request would wait just as long.
             Err(failure) if failure.code == code::NO_MASTER => Err(failure),
-            planned => Ok(Some(Guess { group, planned })),
+            planned => Ok(Some(Guess {
+                group,
+                jobs,
+                planned,
+            })),
         }
     }
 
@@ -169,6 +193,7 @@ impl Planner<'_> {
         let unsealed =
             unsealed.map_err(|one| refusal(&[project.locate(&one.path, &one.message)]))?;
         sealing::seal(session, &mut project.group, &unsealed)?;
+        jobs::seal(session, &mut project, &self.scope)?;
         checks::refuse_ignored(&project)?;
         // A build takes minutes, so a refusal should come before it. A deployment that is in
         // progress may have ended by then.
@@ -377,7 +402,7 @@ fn say_services(
     let names = project.services.iter().map(|one| one.name.len());
     let width = names.max().unwrap_or(0).min(40);
     for (index, service) in project.services.iter().enumerate() {
-        let app: &Value = &project.group["apps"][index];
+        let app: &Value = project.app(index);
         let mut text = match builds.iter().find(|(build, _)| build.apps.contains(&index)) {
             Some((build, _)) => format!("{}, to be built", build.repository),
             None => app["image"].as_str().unwrap_or_default().to_owned(),
@@ -388,7 +413,10 @@ fn say_services(
         if app["upgradeStrategy"]["minimumHealthCapacity"] == 0.0 {
             text += ", down while it is replaced";
         }
-        if app["id"] != *service.name {
+        if let Some(job) = project.job_index(index) {
+            let [name, schedule] = ["name", "schedule"].map(|key| project.jobs.setting(job, key));
+            text += &format!(", as the job {name}, at {schedule}");
+        } else if app["id"] != *service.name {
             text += &format!(", as {}", project.app_id(index));
         }
         let line = format!("{:width$}  {text}", service.name);

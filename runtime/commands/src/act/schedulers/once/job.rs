@@ -10,7 +10,6 @@ use tepui_core::access::{covers, one_off};
 use tepui_core::time::Wall;
 use tepui_http::secure;
 use tepui_security::api::{self, Whoami};
-use tepui_workload::Conventions;
 
 const DEFAULT_CPUS: f64 = 0.1;
 const DEFAULT_MEM: f64 = 128.0;
@@ -96,45 +95,18 @@ fn read_app(session: &mut Session<'_, '_>, name: &str) -> Result<App, Failure> {
 /// A job that runs in the same surroundings as the instances of `app`.
 fn of_app(name: &str, app: App, has_mounts: bool) -> Value {
     let read = tepui_formats::job(&plain("command"), Wall(0));
-    let (mut job, _) = read.expect("the definition is constant");
-    let volumes = app.persistent_volumes();
-    if app.network.is_cluster() {
-        job.network_group = Some(app.id.ancestors().next().unwrap_or("/").to_owned());
-        job.segments = app.naming.segments;
-    } else {
-        job.network = app.network;
-    }
-    job.environment = app.env.into_iter().collect();
-    job.secrets = app.secrets;
-    job.conventions = app.conventions.filter(|own| *own == Conventions::Mesos);
-    job.container = app.container;
+    let (job, _) = read.expect("the definition is constant");
+    let mut job = tepui_formats::job_like_app(job, app);
     if let Some(container) = &mut job.container {
-        // The command takes the place of the app's program, and gets none of its volumes.
+        // The command takes the place of the app's program.
         container.options.entrypoint = None;
         container.options.command.clear();
-        container.options.enforces_volume_size = false;
         if !has_mounts {
             container.mounts.clear();
         }
-        for mount in &mut container.mounts {
-            // A job always writes beside other tasks.
-            mount.is_concurrent = false;
-        }
-    }
-    job.user = app.user;
-    job.fetch = app.fetch;
-    job.constraints = app.constraints;
-    job.cpus = app.cpus;
-    job.disk = job.disk.max(app.disk);
-    if !app.mem.is_zero() {
-        job.mem = app.mem;
     }
     let mut job = tepui_formats::write_job(&job);
     job["name"] = json!(name);
-    // The writer has left out the persistent volumes, but not the mounts that refer to them.
-    if let Some(Value::Array(mounts)) = job.pointer_mut("/container/volumes") {
-        mounts.retain(|mount| volumes.iter().all(|(path, _)| mount["hostPath"] != *path));
-    }
     job
 }
 
