@@ -2,6 +2,7 @@
 
 mod builds;
 mod domains;
+mod jobs;
 mod meaning;
 
 use crate::{Deployed, FileError, FileKind, Files, Options, Project, Scope, sealing};
