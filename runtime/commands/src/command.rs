@@ -267,9 +267,9 @@ fn dispatch(command: &Command, around: &mut Environment<'_>) -> Result<(), Failu
         Command::Top(flags) => with(around, &flags.to, top::run),
         Command::Why(flags) => with(around, &flags.to, |at| why::run(at, flags)),
         Command::Events(flags) => with(around, &flags.to, |at| events::run(at, flags)),
-        Command::Releases(flags) => {
-            with(around, &flags.of.to, |at| crate::show::releases::run(at, flags))
-        }
+        Command::Releases(flags) => with(around, &flags.of.to, |at| {
+            crate::show::releases::run(at, flags)
+        }),
         Command::Risks(flags) => with(around, &flags.to, |at| crate::risks::run(at, flags)),
         Command::Search(flags) => with(around, &flags.to, |at| search::run(at, flags)),
         Command::Logs(flags) => with(around, &flags.to, |at| logs::run(at, flags)),

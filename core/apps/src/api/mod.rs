@@ -16,8 +16,8 @@ mod plan;
 mod pod;
 mod probe;
 mod procedure;
-mod release;
 mod push;
+mod release;
 mod request;
 mod routing;
 mod setup;
@@ -62,11 +62,11 @@ pub use procedure::{
     ProcedureRequest, RefusalReason, ReplacedVolume, RestoreSource, UPLOAD_LEASE, UnusedResources,
     VolumePlan, VolumeProcedure, VolumeWork,
 };
-pub use release::{PlannedRelease, Pulls, Release, ReleaseOrder, ReleaseOrigin, ReleaseState};
 pub use push::{
     CopiesView, ImageAction, ImageCause, ImageChange, ImageRefusal, ImageView, LocatedBlob,
     LocatedImage, PushedManifest, Reference, UploadTargets,
 };
+pub use release::{PlannedRelease, Pulls, Release, ReleaseOrder, ReleaseOrigin, ReleaseState};
 pub use request::{
     Affected, Answer, AppChange, Change, Changed, GroupUpdate, Mode, Reply, Request, Selection,
 };

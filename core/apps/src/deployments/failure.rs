@@ -52,7 +52,9 @@ impl Deployments {
         let has_unproven_secrets = service.is_secret_restart();
         let mut reverts = self.should_auto_revert(app, turn.apps());
         // Without a deadline, only a step can fail, and its author has not chosen to keep it.
-        let has_deadline = service.active().is_some_and(|one| one.app.rollout.deadline.is_some());
+        let has_deadline = service
+            .active()
+            .is_some_and(|one| one.app.rollout.deadline.is_some());
         let of_release = of_release.filter(|_| reverts || !has_deadline);
         let is_of_release = of_release.is_some();
         reverts |= is_of_release;

@@ -52,11 +52,7 @@ impl Deployments {
 impl Apps<'_> {
     /// Returns the version to which an app can be rolled back: the newest one from before the
     /// change `app` that has had a ready task, and has neither failed nor been left unapproved.
-    pub fn last_good_version(
-        self,
-        app: &AppDifference,
-        now: Now,
-    ) -> Option<Arc<Definition>> {
+    pub fn last_good_version(self, app: &AppDifference, now: Now) -> Option<Arc<Definition>> {
         self.last_good_version_except(app, None, now)
     }
 

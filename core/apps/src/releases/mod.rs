@@ -194,7 +194,11 @@ impl Releases {
 
     /// The references of all releases to definitions in the archive.
     pub fn references(&self) -> impl Iterator<Item = (&PathId, Version)> {
-        let members = self.projects.values().flatten().flat_map(|one| &one.members);
+        let members = self
+            .projects
+            .values()
+            .flatten()
+            .flat_map(|one| &one.members);
         members.map(|(id, version)| (id, *version))
     }
 

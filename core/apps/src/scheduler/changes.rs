@@ -87,7 +87,10 @@ impl Services {
         if let Some(release) = &release {
             changed.release = Some(self.plan_release(release, &changed));
             // A release that waits is planned again, and must not count itself.
-            if self.image_source(intent)?.is_none_or(|one| !one.state.is_open()) {
+            if self
+                .image_source(intent)?
+                .is_none_or(|one| !one.state.is_open())
+            {
                 self.check_fetching_limit()?;
             }
         }
@@ -360,8 +363,12 @@ impl Services {
             proposal.ranks.fill(0);
             // Apps that it takes over from another deployment must still wait for their steps.
             let mut apps = proposal.apps.iter();
-            proposal.follows_edges &=
-                apps.any(|app| self.deployments.unfinished_beside(&app.id, false).next().is_some());
+            proposal.follows_edges &= apps.any(|app| {
+                self.deployments
+                    .unfinished_beside(&app.id, false)
+                    .next()
+                    .is_some()
+            });
         }
         Ok(proposal)
     }
@@ -396,7 +403,8 @@ impl Services {
                 let apps = self.apps_for_deployments();
                 let is_automatic = matches!(change, Change::AutoRevert(_));
                 let targets = self.release_targets(id, is_automatic, now);
-                self.deployments.undo(change, id, targets, draft, now, apps)?;
+                self.deployments
+                    .undo(change, id, targets, draft, now, apps)?;
             }
             Change::RestoreRelease(project, number) => {
                 self.draft_rollback(project, *number, draft)?;

@@ -23,9 +23,14 @@ impl Services {
             apps: rewrite.apps.iter().map(replace).collect(),
             mode: Mode::Update,
         };
-        let proposal = self.propose_with(slice::from_ref(&change), &Default::default(), now, &|draft| {
-            draft.convert_volumes(&rewrite.volumes, rewrite.removed.as_ref());
-        })?;
+        let proposal = self.propose_with(
+            slice::from_ref(&change),
+            &Default::default(),
+            now,
+            &|draft| {
+                draft.convert_volumes(&rewrite.volumes, rewrite.removed.as_ref());
+            },
+        )?;
         let apps = self.apps_for_deployments();
         self.deployments
             .admit(slice::from_ref(&change), &proposal, false, apps)?;

@@ -9,10 +9,26 @@ use alloc::collections::{BTreeMap, BTreeSet};
 impl Services {
     /// This reads all tasks, so do not call it in each step.
     pub(super) fn images_in_use(&self) -> ImagesInUse {
-        ImagesInUse {
+        let mut in_use = ImagesInUse {
             current: self.apps_by_image().into_keys().collect(),
             of_releases: BTreeSet::new(),
+        };
+        for (project, all) in self.releases(&PathId::root()) {
+            // Only a release knows the images of the project's jobs.
+            let current = self.current_release(project).map(|one| one.number);
+            // One that has never begun cannot be restored.
+            let kept = all
+                .iter()
+                .filter(|one| one.state.is_open() || one.version.is_some());
+            for release in kept {
+                let images = match release.state.is_open() || current == Some(release.number) {
+                    true => &mut in_use.current,
+                    false => &mut in_use.of_releases,
+                };
+                images.extend(release.images.iter().map(|(used, digest)| used.id(digest)));
+            }
         }
+        in_use
     }
 
     /// For each image, the apps whose definitions or tasks use it.

@@ -4,7 +4,8 @@
 use super::changes::Prepared;
 use super::{Services, Turn};
 use crate::api::{
-    Answer, AppChange, Change, Changed, Command, Control, Effect, Error, Force, Intent, Plan, Receipt, Reply,
+    Answer, AppChange, Change, Changed, Command, Control, Effect, Error, Force, Intent, Plan,
+    Receipt, Reply,
 };
 use crate::definition::PathId;
 use crate::deployments;

@@ -117,7 +117,10 @@ fn releases_have_deployments(state: &Services) -> Result<(), String> {
         let is_running = state.deployments.plan(&release.deployment).is_ok();
         if is_running != release.version.is_some() {
             let (project, number) = release.key();
-            return Err(format!("release {number} of {project} is {:?}", release.state));
+            return Err(format!(
+                "release {number} of {project} is {:?}",
+                release.state
+            ));
         }
     }
     Ok(())

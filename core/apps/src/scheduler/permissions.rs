@@ -129,7 +129,9 @@ impl Services {
                     let groups = release.groups.iter();
                     let groups = groups.map(|group| Denial::UpdateGroup(group.id.clone()));
                     let members = release.members.iter();
-                    groups.chain(members.map(|(id, _)| of_unnamed(rights, id))).collect()
+                    groups
+                        .chain(members.map(|(id, _)| of_unnamed(rights, id)))
+                        .collect()
                 }
                 _ => vec![self.denial_of_project(project)],
             },

@@ -61,7 +61,8 @@ impl Service {
 
     /// Whether the app's tasks have crashed several times in a row.
     pub fn keeps_crashing(&self) -> bool {
-        self.crash_loop().is_some_and(|known| known.count >= CRASHES_MIN)
+        self.crash_loop()
+            .is_some_and(|known| known.count >= CRASHES_MIN)
     }
 
     /// For how much longer the app claims no capacity. It still uses ordinary offers.

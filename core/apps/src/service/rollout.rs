@@ -320,7 +320,9 @@ impl Service {
 
     /// Whether an instance runs another version than the active one.
     pub fn has_outdated_tasks(&self) -> bool {
-        self.tasks.count(|class| class.is_instance() && class.is_outdated) > 0
+        self.tasks
+            .count(|class| class.is_instance() && class.is_outdated)
+            > 0
     }
 
     /// Whether a rolling update still has old tasks to replace.

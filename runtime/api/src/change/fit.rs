@@ -53,7 +53,8 @@ pub(super) fn of_app(preview: &mut Preview, scheduler: &Scheduler, change: &Chan
             Some(definition) => (Vec::new(), define(definition)),
             None => {
                 preview.cannot_tell = true;
-                let text = "Cannot tell whether this fits: the capacity check takes one group or app.";
+                let text =
+                    "Cannot tell whether this fits: the capacity check takes one group or app.";
                 return preview.effects.push(text.into());
             }
         },

@@ -5,9 +5,9 @@ use super::{Body, Method};
 use crate::answer::{Context, Parameters, Refusal, Stop};
 use crate::change::{Change, Done, Planned, words};
 use crate::error::Mismatch;
+use crate::schedulers::protocol::{Order, Outcome, Plan};
 use crate::schedulers::releases::ReleaseOptions;
 use crate::schedulers::{Api, Connection};
-use crate::schedulers::protocol::{Order, Outcome, Plan};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 

@@ -61,7 +61,12 @@ pub fn between(old: &Definition, new: &Definition) -> String {
     let [before, after] = [old, new].map(super::definitions::written);
     let mut parts = Vec::new();
     for (name, digest) in &new.app.pins {
-        if old.app.pins.get(name).is_some_and(|earlier| earlier != digest) {
+        if old
+            .app
+            .pins
+            .get(name)
+            .is_some_and(|earlier| earlier != digest)
+        {
             let moved = format!("{name}@{digest}");
             parts.push(format!("image {}", with_short_digest(&moved)));
         }

@@ -42,7 +42,10 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
     let body = session.get(&path)?;
     let listed: Releases = session.parsed(&body)?;
     if listed.items.is_empty() && flags.project.is_some() {
-        let text = format!("{} has no release: `tepui run FILE` makes one", listed.project);
+        let text = format!(
+            "{} has no release: `tepui run FILE` makes one",
+            listed.project
+        );
         return Err(Failure::missing(session.shown(&text)));
     }
     match &listed.items[..] {
@@ -73,7 +76,9 @@ fn list(session: &mut Session<'_, '_>, listed: &Releases) -> Result<(), Failure>
     let now = session.now();
     let has_others = listed.items.iter().any(|one| one.project != listed.project);
     let skipped = if has_others { 0 } else { 1 };
-    let titles = ["PROJECT", "RELEASE", "STATE", "TIME", "BY", "CHANGED", "MESSAGE"];
+    let titles = [
+        "PROJECT", "RELEASE", "STATE", "TIME", "BY", "CHANGED", "MESSAGE",
+    ];
     let head = |title| Head {
         title,
         is_number: title == "RELEASE",
@@ -97,15 +102,22 @@ fn list(session: &mut Session<'_, '_>, listed: &Releases) -> Result<(), Failure>
         Vec::from_iter(cells.into_iter().skip(skipped))
     };
     let heads = titles.into_iter().skip(skipped).map(head).collect();
-    let mut table = Table::new(heads, session.around.width, session.around.has_colour);
+    let screen = session.around.screen.map(|screen| screen.columns);
+    let mut table = Table::new(heads, screen, session.around.has_colour);
     table.write(session.around.out, listed.items.iter().map(row).collect())?;
     if listed.more {
         session.hint(format_args!("There are more: name a project."));
     }
-    for release in listed.items.iter().filter(|one| !one.changed_since.is_empty()) {
+    for release in listed
+        .items
+        .iter()
+        .filter(|one| !one.changed_since.is_empty())
+    {
         let apps = session.shown(&release.changed_since.join(", "));
         let number = release.number;
-        session.hint(format_args!("Changed since release {number}, without one: {apps}."));
+        session.hint(format_args!(
+            "Changed since release {number}, without one: {apps}."
+        ));
     }
     Ok(())
 }
@@ -126,18 +138,27 @@ fn show(session: &mut Session<'_, '_>, release: &Release, of: &Scheduler) -> Res
         }
     };
     add_all("not undone", release.notes.clone());
-    add_all("since", Vec::from_iter(release.since.map(|one| format!("release {one}"))));
+    add_all(
+        "since",
+        Vec::from_iter(release.since.map(|one| format!("release {one}"))),
+    );
     let differences = release.differences.iter();
     let differences = differences.map(|one| format!("{}: {}", release.short(&one.name), one.text));
     add_all("changes", differences.collect());
     add_all("steps", release.steps.clone());
-    let images = release.images.iter().map(|one| match one.name.contains('@') {
-        true => one.name.clone(),
-        false => format!("{}@{}", one.name, one.digest),
-    });
+    let images = release
+        .images
+        .iter()
+        .map(|one| match one.name.contains('@') {
+            true => one.name.clone(),
+            false => format!("{}@{}", one.name, one.digest),
+        });
     add_all("images", images.collect());
     add_all("jobs", release.jobs.clone());
-    let open_jobs = release.jobs_state.clone().filter(|state| state != "adopted");
+    let open_jobs = release
+        .jobs_state
+        .clone()
+        .filter(|state| state != "adopted");
     add_all("their state", Vec::from_iter(open_jobs));
     add_all("changed since", release.changed_since.clone());
     if release.version.is_some() && !release.is_current && !release.is_open() {

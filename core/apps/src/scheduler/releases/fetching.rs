@@ -154,7 +154,10 @@ impl Services {
 
     /// Starts the releases whose images have arrived, and fails those whose images will not.
     pub(super) fn advance_fetching(&mut self, turn: &mut Turn<'_>) {
-        let is_due = self.releases.deadline().is_some_and(|at| at <= turn.now.mono);
+        let is_due = self
+            .releases
+            .deadline()
+            .is_some_and(|at| at <= turn.now.mono);
         if !self.images.take_has_changed() && !is_due {
             return;
         }
@@ -199,7 +202,14 @@ impl Services {
             deployment: stored.deployment.clone(),
             ..prepared.release.clone().expect("the intent is a release")
         };
-        self.commit_release(release, &intent, prepared, &mut changed, &terms.rights, turn);
+        self.commit_release(
+            release,
+            &intent,
+            prepared,
+            &mut changed,
+            &terms.rights,
+            turn,
+        );
         Ok(())
     }
 
@@ -234,7 +244,8 @@ impl Services {
             self.with_service(id, turn, |service, cx| {
                 // An app that has not recovered from its own failure keeps that record.
                 let last = service.failed_deployment();
-                if !last.is_some_and(|one| one.outcome == Outcome::Failed && one.is_current(version))
+                if !last
+                    .is_some_and(|one| one.outcome == Outcome::Failed && one.is_current(version))
                 {
                     service.set_failed_deployment(record, cx);
                 }

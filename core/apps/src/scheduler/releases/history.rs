@@ -42,7 +42,8 @@ impl Services {
     /// not rolled back.
     #[must_use]
     pub fn current_release(&self, project: &PathId) -> Option<&Arc<Release>> {
-        let is_undone = |state| matches!(state, ReleaseState::RollingBack | ReleaseState::RolledBack);
+        let is_undone =
+            |state| matches!(state, ReleaseState::RollingBack | ReleaseState::RolledBack);
         let stands = |one: &&Arc<Release>| match one.state {
             ReleaseState::Superseded | ReleaseState::Failed => {
                 one.version.is_some() && self.changed_since(one).is_empty()
@@ -144,7 +145,10 @@ impl Services {
                  work.{repeat}"
             )
         };
-        self.steps_since(members, since).take(10).map(hint).collect()
+        self.steps_since(members, since)
+            .take(10)
+            .map(hint)
+            .collect()
     }
 
     /// Passes the jobs of a release that has succeeded to their scheduler.
@@ -166,7 +170,8 @@ impl Services {
     /// those of a file that is no Compose file.
     fn has_handover(&self, release: &Release) -> bool {
         if !release.jobs.is_complete() {
-            return matches!(release.origin, ReleaseOrigin::Rollback(_)) && !release.jobs.is_empty();
+            return matches!(release.origin, ReleaseOrigin::Rollback(_))
+                && !release.jobs.is_empty();
         }
         let all = self.releases.of(&release.project).iter();
         let mut relevant = all.filter(|one| one.number <= release.number && one.overlaps(release));
@@ -193,7 +198,10 @@ impl Services {
         {
             self.drop_release(&oldest, turn);
         }
-        let top = project.parts().next().and_then(|top| PathId::parse(top).ok());
+        let top = project
+            .parts()
+            .next()
+            .and_then(|top| PathId::parse(top).ok());
         let Some(top) = top else { return };
         while self.exceeds_image_space(project) {
             let projects = self.releases.within(&top);
@@ -212,8 +220,11 @@ impl Services {
         let needed = needed.map(|release| release.map(|one| one.number));
         let open = Vec::from_iter(all.iter().filter(|one| one.state.is_open()));
         all.iter().find(|one| {
-            let is_restored = |open: &&Arc<Release>| open.origin == ReleaseOrigin::Rollback(one.number);
-            !one.state.is_open() && !needed.contains(&Some(one.number)) && !open.iter().any(is_restored)
+            let is_restored =
+                |open: &&Arc<Release>| open.origin == ReleaseOrigin::Rollback(one.number);
+            !one.state.is_open()
+                && !needed.contains(&Some(one.number))
+                && !open.iter().any(is_restored)
         })
     }
 
@@ -248,7 +259,10 @@ impl Services {
                 // Whoever waits for a release must still learn its outcome.
                 one.state.is_open()
                     || !one.jobs.is_empty()
-                    || one.members.iter().any(|(id, _)| self.catalog.app(id).is_some())
+                    || one
+                        .members
+                        .iter()
+                        .any(|(id, _)| self.catalog.app(id).is_some())
             };
             if destroyed.contains(&project) {
                 self.handover.remove_project(&project, rights, turn.step);

@@ -25,7 +25,12 @@ fn is_covered(app: &App, path: &str) -> bool {
         let volumes = container.volumes.iter();
         let bound = volumes.filter(|one| matches!(one.source, VolumeSource::Host(_)));
         mounted.extend(bound.map(|one| one.container_path.as_str()));
-        mounted.extend(container.mounts.iter().map(|one| one.container_path.as_str()));
+        mounted.extend(
+            container
+                .mounts
+                .iter()
+                .map(|one| one.container_path.as_str()),
+        );
         mounted.extend(in_memory(&container.options).map(String::as_str));
         let parameters = container.parameters.iter();
         let tmpfs = parameters.filter(|(key, _)| key == "tmpfs");
@@ -57,7 +62,9 @@ impl Pinning {
     /// The paths that the app's images declare, and for which it mounts nothing.
     fn uncovered(&self, app: &App) -> Vec<String> {
         let found = app.image_uses().into_iter();
-        let declared = found.flat_map(|used| self.found.get(&used)).flat_map(|one| &one.volumes);
+        let declared = found
+            .flat_map(|used| self.found.get(&used))
+            .flat_map(|one| &one.volumes);
         let paths = declared.map(|path| format!("/{}", path.trim_matches('/')));
         Vec::from_iter(paths.filter(|path| !is_covered(app, path)))
     }
@@ -73,7 +80,11 @@ impl Services {
         let is_resolved = uses.iter().all(|used| pinning.found.contains_key(used));
         let declared = pinning.uncovered(app);
         let mut paths = Vec::new();
-        for mount in before.mounts().iter().filter(|one| before.is_image_volume(one)) {
+        for mount in before
+            .mounts()
+            .iter()
+            .filter(|one| before.is_image_volume(one))
+        {
             let path = &mount.container_path;
             if declared.contains(path) || (!is_resolved && !is_covered(app, path)) {
                 paths.push(path.clone());
@@ -87,7 +98,11 @@ impl Services {
     /// Adds volumes for the uncovered paths of an app whose tasks are new or replaced. Other apps
     /// get none, because restarting them for that would delete the very files. Returns whether it
     /// has added any.
-    pub(super) fn add_image_volumes(&self, app: &App, pinning: &mut Pinning) -> Result<bool, String> {
+    pub(super) fn add_image_volumes(
+        &self,
+        app: &App,
+        pinning: &mut Pinning,
+    ) -> Result<bool, String> {
         let paths = pinning.uncovered(app);
         // A step keeps nothing between its runs.
         let Some(path) = paths.first().filter(|_| !app.is_step()) else {

@@ -27,8 +27,8 @@ use crate::api::{
 };
 use crate::catalog::Proposal;
 use crate::definition::{Definition, PathId, Version};
-use crate::releases::Terms;
 use crate::plain_text_within;
+use crate::releases::Terms;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
@@ -148,7 +148,9 @@ impl Services {
     /// The newest release of the same file whose change was stored.
     fn predecessor(&self, release: &Release) -> Option<&Arc<Release>> {
         let mut all = self.releases.of(&release.project).iter().rev();
-        all.find(|one| one.number != release.number && one.version.is_some() && one.overlaps(release))
+        all.find(|one| {
+            one.number != release.number && one.version.is_some() && one.overlaps(release)
+        })
     }
 
     /// Numbers a release, unless it would only repeat the current one.
@@ -187,7 +189,9 @@ impl Services {
         let differences = &changed.deployment.apps;
         let mut ids = BTreeSet::from_iter(release.members.iter().map(|(id, _)| id));
         ids.extend(differences.iter().map(|app| &app.id));
-        let is_settled = ids.iter().all(|id| self.deployments.plan_locking(id).is_none());
+        let is_settled = ids
+            .iter()
+            .all(|id| self.deployments.plan_locking(id).is_none());
         if changed.is_unchanged || !is_settled {
             return Vec::new();
         }

@@ -2,8 +2,7 @@
 
 use super::{Services, Turn};
 use crate::api::{
-    AppChange, AppDifference, Change, Deployment, DeploymentId, Intent, Mode, Release,
-    ReleaseState,
+    AppChange, AppDifference, Change, Deployment, DeploymentId, Intent, Mode, Release, ReleaseState,
 };
 use crate::definition::{Definition, PathId};
 use crate::deployments::Ending;
@@ -45,9 +44,10 @@ impl Services {
                 self.hand_jobs_over(release, turn);
                 (ReleaseState::Succeeded, String::new())
             }
-            (ReleaseState::Deploying, Ending::Stopped) => {
-                (ReleaseState::Cancelled, "Its deployment was cancelled.".into())
-            }
+            (ReleaseState::Deploying, Ending::Stopped) => (
+                ReleaseState::Cancelled,
+                "Its deployment was cancelled.".into(),
+            ),
             (ReleaseState::Deploying, Ending::Failed(why)) => (ReleaseState::Failed, why),
             (_, Ending::Succeeded) => (ReleaseState::RolledBack, release.why.clone()),
             (_, Ending::Stopped | Ending::Failed(_)) => {
@@ -72,7 +72,9 @@ impl Services {
             }
         }
         for step in self.steps_since(&release.steps, since) {
-            sentences.push(format!("The step {step} has run, and its work is not undone."));
+            sentences.push(format!(
+                "The step {step} has run, and its work is not undone."
+            ));
         }
         sentences.truncate(10);
         sentences
@@ -164,7 +166,9 @@ impl Services {
         let plan = self.deployments.plan(id).ok()?;
         let all = self.releases.of(&release.project).iter().rev();
         let mut all = all.filter(|one| one.number <= release.number && one.overlaps(release));
-        let good = all.clone().find(|one| one.state == ReleaseState::Succeeded)?;
+        let good = all
+            .clone()
+            .find(|one| one.state == ReleaseState::Succeeded)?;
         let unsuccessful = Vec::from_iter(all.by_ref().take_while(|one| one.number > good.number));
         let mut ids = BTreeSet::from_iter(plan.apps.iter().map(|app| &app.id));
         for one in unsuccessful.iter().chain([&good]) {
@@ -257,7 +261,9 @@ impl Services {
         };
         let config = &newer.last_config_change_at;
         let has_worked = !service.distrusted().contains(config)
-            && !service.unproven(turn.now, &self.shared.config).contains(config);
+            && !service
+                .unproven(turn.now, &self.shared.config)
+                .contains(config);
         let has_data = newer.app.writes_without_overlap() || newer.app.is_resident();
         if !has_worked || !has_data || active.app.same_tasks(&newer.app) {
             return;

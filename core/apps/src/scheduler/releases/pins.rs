@@ -96,7 +96,8 @@ fn counterpart<'a>(used: &ImageUse, source: &'a Release) -> Option<&'a (ImageUse
         (String::from(last), name.tag.map(String::from))
     };
     let mut all = source.images.iter();
-    let is_alike = |other: &ImageUse| is_pushed(used) && is_pushed(other) && last(used) == last(other);
+    let is_alike =
+        |other: &ImageUse| is_pushed(used) && is_pushed(other) && last(used) == last(other);
     let same = all.clone().find(|(other, _)| other.name == used.name);
     same.or_else(|| all.find(|(other, _)| is_alike(other)))
 }
@@ -105,7 +106,9 @@ impl Services {
     /// The agents on which the next tasks of an app probably start.
     pub(super) fn hosts_of<'a>(&'a self, app: &'a App) -> impl Iterator<Item = &'a Arc<Agent>> {
         let service = self.services.get(&app.id);
-        let tasks = service.into_iter().flat_map(|one| one.tasks().all().values());
+        let tasks = service
+            .into_iter()
+            .flat_map(|one| one.tasks().all().values());
         let reachable = tasks.filter(|task| task.unreachable_since.is_none());
         let reserved = service.into_iter().flat_map(Service::reservations);
         (reachable.map(|task| &task.agent))
@@ -146,7 +149,10 @@ impl Services {
         &self,
         intent: &Intent,
     ) -> Result<Option<&Arc<Release>>, Error> {
-        let Some((project, number)) = intent.release.as_ref().and_then(|one| one.images_from.as_ref())
+        let Some((project, number)) = intent
+            .release
+            .as_ref()
+            .and_then(|one| one.images_from.as_ref())
         else {
             return Ok(None);
         };
@@ -155,7 +161,8 @@ impl Services {
         }
         let mut all = self.releases.of(project).iter();
         let good = all.rfind(|one| one.state == ReleaseState::Succeeded);
-        let message = || format!("{project} has no release that has succeeded, to take images from.");
+        let message =
+            || format!("{project} has no release that has succeeded, to take images from.");
         good.map(Some).ok_or_else(|| Error::invalid("/", message()))
     }
 
@@ -241,7 +248,10 @@ impl Services {
             agents.extend(others.iter().filter(|one| Some(*one) != own).cloned());
             queries.push(ImageQuery {
                 agents,
-                sources: decided.iter().flat_map(|id| self.image_sources(id)).collect(),
+                sources: decided
+                    .iter()
+                    .flat_map(|id| self.image_sources(id))
+                    .collect(),
                 digest: decided.map(|id| id.digest),
                 prefers_engine: apps.iter().any(|app| app.prefers_engine()),
                 image,
@@ -275,7 +285,8 @@ impl Services {
         for (used, apps) in &uses {
             let answer = answers.get(used).copied().unwrap_or(&Resolution::NoAgent);
             let decided = self.decided(used, apps, source);
-            let pinned = decided.and_then(|id| self.pin_one(used, id, answer, apps, &all, &mut pinning));
+            let pinned =
+                decided.and_then(|id| self.pin_one(used, id, answer, apps, &all, &mut pinning));
             if let Err(message) = pinned {
                 let path = apps.first().map(|app| path_of(&intent.changes, &app.id));
                 problems.push(Problem::new(path.unwrap_or_else(|| "/".into()), message));
@@ -440,7 +451,8 @@ impl Services {
         let afters = proposal.apps.iter().filter_map(|app| app.after.as_ref());
         for after in afters.filter(|one| one.last_config_change_at == proposal.version) {
             for (used, digest) in after.app.pinned_uses() {
-                let is_there = pinning.copies.contains_key(&used) || self.has_image(&used.id(&digest));
+                let is_there =
+                    pinning.copies.contains_key(&used) || self.has_image(&used.id(&digest));
                 if is_pushed(&used) && !is_there {
                     let message = format!(
                         "The cluster no longer has the image {} of {}. Push it again.",
@@ -464,7 +476,12 @@ impl Services {
     }
 
     /// Makes the cluster keep the images of a release.
-    pub(super) fn keep_images(&mut self, release: &Release, pinning: &Pinning, turn: &mut Turn<'_>) {
+    pub(super) fn keep_images(
+        &mut self,
+        release: &Release,
+        pinning: &Pinning,
+        turn: &mut Turn<'_>,
+    ) {
         for (used, digest) in &release.images {
             let id = used.id(digest);
             if let Some(source) = pinning.copies.get(used) {

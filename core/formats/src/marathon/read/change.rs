@@ -103,9 +103,9 @@ pub fn group_change(
     } else {
         path.clone()
     };
-    let has_members = ["apps", "groups", "pods", "volumes"]
-        .iter()
-        .any(|key| !json.at(key).is_missing());
+    // A file needs `groups: []` to be read as a group, so that alone does not empty it.
+    let has_members = json.at("groups").objects().next().is_some()
+        || (["apps", "pods", "volumes"].iter()).any(|key| !json.at(key).is_missing());
     if let Some(factor) = json.at("scaleBy").ratio(1e6) {
         alone(&json, "scaleBy");
         if mode == Mode::Create {

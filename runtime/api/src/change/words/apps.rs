@@ -85,7 +85,9 @@ impl Wording<'_> {
             Change::Pause { .. } => ["Pause", "Paused"],
             Change::Resume { .. } => ["Resume", "Resumed"],
             Change::ResetDelay { .. } => ["End", "Ended"],
-            Change::Rollback { .. } | Change::RollbackProject { .. } => ["Roll back", "Rolled back"],
+            Change::Rollback { .. } | Change::RollbackProject { .. } => {
+                ["Roll back", "Rolled back"]
+            }
             Change::PutRelease { .. } => ["Record", "Recorded"],
             Change::Cancel { .. } => ["Stop", "Stopped"],
             _ => ["Change", "Changed"],

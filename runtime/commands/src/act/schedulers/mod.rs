@@ -389,7 +389,10 @@ fn await_outcome(
         && !matches!(change, Change::PutApp { .. } | Change::PutPod { .. })
     {
         let project = session.shown(&name.project);
-        session.hint(format_args!("This is release {} of {project}.", name.number));
+        session.hint(format_args!(
+            "This is release {} of {project}.",
+            name.number
+        ));
     }
     if waiting.no_wait {
         return Ok(Outcome::Open);

@@ -139,7 +139,8 @@ pub fn wait(
     }
     loop {
         let result = wait::watched(session, of, &done, &mut follower.watch);
-        let has_stopped_waiting = |one: &Failure| ![code::FAILED, code::REVERTED].contains(&one.code);
+        let has_stopped_waiting =
+            |one: &Failure| ![code::FAILED, code::REVERTED].contains(&one.code);
         if matches!(result, Ok(Some(_))) || result.as_ref().is_err_and(has_stopped_waiting) {
             return result;
         }

@@ -12,6 +12,7 @@ use tepui_formats::marathon::read::AppUpdate;
 
 /// A change that a client has requested: either a complete `Change`, or the app updates from a
 /// `PUT` or `PATCH` request.
+#[derive(Clone)]
 pub enum PendingChange {
     Complete(Change),
     /// The updates from a `PUT` or `PATCH` request, each with the id of the app that it applies to.

@@ -6,6 +6,7 @@ mod flags;
 mod jobs;
 mod once;
 mod sources;
+mod tested;
 
 pub use flags::ComposeFlags;
 
@@ -23,7 +24,9 @@ use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use tepui_api::change::{Change, Done};
 use tepui_api::error::ErrorCode;
+use tepui_api::schedulers::releases::{Release, ReleaseOptions};
 use tepui_api::schedulers::{Deployment, GroupDetail, GroupOutline, Rows};
+use tepui_apps::ReleaseOrder;
 use tepui_compose::{BUILD_LABEL, Build, Deployed, FILE_NAMES, Loaded, Project, Remark, Scope};
 use tepui_project::{Disk, absolute};
 
@@ -65,8 +68,11 @@ pub(super) fn run(
     let loaded = tepui_compose::read(&file, &Disk, &options).map_err(|one| refusal(&[one]))?;
     let consent = flags.common.consent;
     let is_attended = !consent.yes && std::io::stdin().is_terminal();
+    let source = flags.release.images_from.as_deref();
+    let source = source.map(|source| tested::release(session, source, flags));
     let planner = Planner {
         flags,
+        source: source.transpose()?,
         scope: Scope::around(&file, &Disk, &options.allowed_paths),
         common: Common {
             // `tepui rehearse` has none of these flags, so it would read another project.
@@ -92,6 +98,9 @@ pub(super) fn run(
              `name: {0}` to the file, or `--project {0}`",
             &project.id()[1..]
         )));
+    }
+    if let Some(source) = &planner.source {
+        tested::take_images(&mut project, source)?;
     }
     let built = jobs::with_builds(session, &project, &deployed, flags);
     let builds = reuse_images(&mut project, &built, flags.compose.build);
@@ -124,13 +133,16 @@ pub(super) fn run(
             project.set_image(&build, &image, digest);
         }
         let intent = Intent::new(change(&project, flags), flags.deploying.force);
-        proposal = checks::plan(session, &project, intent, &planner.common)?;
+        proposal = checks::plan(session, &project, intent, &planner.common_for(&project)?)?;
     }
-    deploy(session, &project, proposal, &planner.common, flags)
+    let common = planner.common_for(&project)?;
+    deploy(session, &project, proposal, &common, flags)
 }
 
 struct Planner<'a> {
     flags: &'a Flags,
+    /// The release whose images the project takes.
+    source: Option<Release>,
     scope: Scope<'a>,
     common: Common,
 }
@@ -152,12 +164,28 @@ impl Guess {
 }
 
 impl Planner<'_> {
+    /// The flags with the release of a sealed project.
+    fn common_for(&self, project: &Project) -> Result<Common, Failure> {
+        let mut release = ReleaseOptions {
+            jobs: jobs::definitions(project, self.flags)?,
+            has_all_jobs: true,
+            ..self.flags.release.options()
+        };
+        if let Some(source) = &self.source {
+            release.images_from = format!("{}:{}", source.project, source.number);
+        }
+        Ok(Common {
+            release: Some(release),
+            ..self.common.clone()
+        })
+    }
+
     fn guess(
         &self,
         session: &mut Session<'_, '_>,
         loaded: &Loaded<'_>,
     ) -> Result<Option<Guess>, Failure> {
-        if self.flags.compose.print {
+        if self.flags.compose.print || self.source.is_some() {
             return Ok(None);
         }
         let mut project = loaded.translate(&Deployed::default());
@@ -199,7 +227,7 @@ impl Planner<'_> {
         // progress may have ended by then.
         let force = self.flags.deploying.force || will_build;
         let intent = Intent::new(change(&project, self.flags), force);
-        let proposal = checks::plan(session, &project, intent, &self.common)?;
+        let proposal = checks::plan(session, &project, intent, &self.common_for(&project)?)?;
         Ok((project, proposal))
     }
 }
@@ -384,7 +412,8 @@ fn reuse_images(
 }
 
 fn set_placeholder(project: &mut Project, build: &Build) {
-    project.set_image(build, &format!("{}:to-be-built", build.repository), None);
+    let image = format!("{}:{}", build.repository, ReleaseOrder::UNBUILT_TAG);
+    project.set_image(build, &image, None);
 }
 
 /// Says which files were read, and what has become of each service.

@@ -145,7 +145,8 @@ impl ParsedOrder {
             Some(services.image_queries(&resolved.intent, author.rights()))
         });
         if let Some(queries) = read.await?.filter(|all| !all.is_empty()) {
-            self.pulls = Pulls::Resolved(crate::marathon::images::resolve(call, queries).await);
+            let answers = crate::marathon::images::resolve(&call.api.instance, queries).await;
+            self.pulls = Pulls::Resolved(answers);
         }
         Ok(())
     }
