@@ -1,12 +1,12 @@
 //! A release waits until hosts have its images, before it changes anything.
 
-use super::super::images::Readiness;
 use super::{Services, Turn};
 use crate::api::{
     AppChange, Change, Changed, DeploymentId, Error, FailedDeployment, Force, ImageId, Intent,
     Outcome, Release, ReleaseOrder, ReleaseState,
 };
 use crate::definition::PathId;
+use crate::images::Readiness;
 use crate::releases::{Fetch, ReleaseKey, Terms};
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -40,7 +40,7 @@ fn cause_of(error: &Error) -> String {
 
 impl Services {
     /// The images that a deployment introduces, if it changes apps that exist.
-    fn needed_images(&self, changed: &Changed, now: Time) -> Fetch {
+    fn images_to_fetch(&self, changed: &Changed, now: Time) -> Fetch {
         let apps = &changed.deployment.apps;
         let mut hosts: BTreeMap<ImageId, BTreeMap<AgentId, Arc<Agent>>> = BTreeMap::new();
         let affects_existing = apps.iter().any(|app| app.before.is_some());
@@ -69,7 +69,7 @@ impl Services {
     }
 
     fn demand_images(&mut self, changed: &Changed, turn: &mut Turn<'_>) -> Fetch {
-        let fetch = self.needed_images(changed, turn.now.mono);
+        let fetch = self.images_to_fetch(changed, turn.now.mono);
         for (image, agents) in &fetch.images {
             self.demand_image(image, agents, turn);
         }

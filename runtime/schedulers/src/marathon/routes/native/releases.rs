@@ -187,7 +187,12 @@ pub async fn list(call: &Call, question: ListReleases) -> Result<Releases, Error
     let definitions: usize = facts.iter().map(|one| one.definitions.len()).sum();
     aside(definitions << 10, move || Releases {
         more: facts.len() > Releases::ITEMS_MAX,
-        items: Vec::from_iter(facts.into_iter().take(Releases::ITEMS_MAX).map(Facts::into_row)),
+        items: Vec::from_iter(
+            facts
+                .into_iter()
+                .take(Releases::ITEMS_MAX)
+                .map(Facts::into_row),
+        ),
         ..Releases::default()
     })
     .await

@@ -114,7 +114,9 @@ impl ParsedOrder {
         };
         if call.has_nodes_of_0_4() {
             parsed.refuse_release()?;
-        } else if is_definition(&order.changes[0]) || matches!(order.changes[0], Ordered::Restart { .. }) {
+        } else if is_definition(&order.changes[0])
+            || matches!(order.changes[0], Ordered::Restart { .. })
+        {
             parsed.look_up_images(call).await?;
         }
         Ok((order, parsed))
@@ -125,9 +127,13 @@ impl ParsedOrder {
         let order = self.release.take();
         let has_jobs = |one: &ReleaseOrder| one.jobs.is_complete() && !one.jobs.is_empty();
         if order.is_some_and(|one| has_jobs(&one) || one.images_from.is_some())
-            || matches!(self.changes[0].0, Parsed::RollbackProject(..) | Parsed::PutRelease(_))
+            || matches!(
+                self.changes[0].0,
+                Parsed::RollbackProject(..) | Parsed::PutRelease(_)
+            )
         {
-            let why = "needs releases, which begin once no node runs Tepui 0.4.0. Upgrade all nodes";
+            let why =
+                "needs releases, which begin once no node runs Tepui 0.4.0. Upgrade all nodes";
             return Err(Error::invalid_at("/", why));
         }
         Ok(())
@@ -178,7 +184,9 @@ impl ParsedOrder {
                         && let [(_, AppChange::Revert(version))] = apps[..]
                         && services.group_versions(&id).is_some()
                     {
-                        intent.changes.push(Change::RevertGroup(id.clone(), version));
+                        intent
+                            .changes
+                            .push(Change::RevertGroup(id.clone(), version));
                         Target::Group(id)
                     } else {
                         intent.changes.push(change);
@@ -197,8 +205,9 @@ impl ParsedOrder {
                     Target::Group(id)
                 }
                 Parsed::Rollback(id) | Parsed::Cancel(id)
-                    if let Some((waiting, _)) =
-                        services.fetching_releases().find(|(one, _)| one.deployment == id) =>
+                    if let Some((waiting, _)) = services
+                        .fetching_releases()
+                        .find(|(one, _)| one.deployment == id) =>
                 {
                     intent.command = Some(Command::Cancel(id));
                     Target::Group(waiting.project.clone())
@@ -288,7 +297,9 @@ fn parse(change: &Ordered, volumes: &BTreeSet<PathId>, hints: &Hints) -> Result<
             let id = existing("Group", name)?;
             Parsed::OfGroup(id.clone(), Change::DeleteGroup(id))
         }
-        Ordered::RollbackProject { to, .. } => Parsed::RollbackProject(existing("Project", name)?, *to),
+        Ordered::RollbackProject { to, .. } => {
+            Parsed::RollbackProject(existing("Project", name)?, *to)
+        }
         Ordered::PutRelease { .. } => Parsed::PutRelease(valid(name)?),
         Ordered::Promote { early, .. } => control(Control::Promote { force: *early }),
         Ordered::Pause { .. } => control(Control::Pause),

@@ -28,7 +28,15 @@ pub async fn parse(call: &Call, options: &ReleaseOptions) -> Result<ReleaseOrder
     let own = options.clone();
     let caller = call.caller.clone();
     let user = call.api.settings.config.user.clone();
-    let read = move || released_jobs(&own.jobs, &own.jobs_framework, own.has_all_jobs, &caller, &user);
+    let read = move || {
+        released_jobs(
+            &own.jobs,
+            &own.jobs_framework,
+            own.has_all_jobs,
+            &caller,
+            &user,
+        )
+    };
     let jobs = aside(options.jobs.len() << 10, read).await?;
     let claimed = Some(tepui_http::excerpt(&options.author)).filter(|name| !name.is_empty());
     Ok(ReleaseOrder {
@@ -49,7 +57,10 @@ pub fn roll_back(
     number: Option<u32>,
     intent: &mut Intent,
 ) -> Result<(), Error> {
-    let own = services.releases(project).next().filter(|(id, _)| *id == project);
+    let own = services
+        .releases(project)
+        .next()
+        .filter(|(id, _)| *id == project);
     let all = own.map_or(&[][..], |(_, all)| all);
     // The answer must not reveal whether another team's project exists.
     let mut members = all.iter().flat_map(|one| &one.members);
@@ -61,7 +72,8 @@ pub fn roll_back(
         error.body["next"] = "`tepui releases` lists the projects.".into();
         return Err(error);
     }
-    let refusal = |text: String| Error::from(Rejected::Refused(tepui_apps::RefusalReason::Unfit, text));
+    let refusal =
+        |text: String| Error::from(Rejected::Refused(tepui_apps::RefusalReason::Unfit, text));
     let open = all.iter().rfind(|one| one.state.is_open());
     let target = match (number, open.map(|one| (one.state, one.deployment.clone()))) {
         (Some(number), _) => services.release(project, number)?,
@@ -104,7 +116,11 @@ pub fn as_definition(release: &Release, apps: &[std::sync::Arc<App>]) -> Option<
     };
     match (&release.groups[..], apps) {
         ([], [app]) if app.id == release.project => Some(written(app)),
-        ([group], _) if apps.iter().all(|app| app.id.parent().as_ref() == Some(&group.id)) => {
+        ([group], _)
+            if apps
+                .iter()
+                .all(|app| app.id.parent().as_ref() == Some(&group.id)) =>
+        {
             let (pods, apps): (Vec<_>, Vec<_>) = apps.iter().partition(|app| app.pod.is_some());
             Some(json!({
                 "id": group.id.as_str(),

@@ -408,7 +408,10 @@ impl SubjectFacts {
             },
             Change::RestoreRelease(project, number) => {
                 self.restored = services.release(project, *number).ok().cloned();
-                let all = self.restored.iter().flat_map(|one| services.definitions_of(one));
+                let all = self
+                    .restored
+                    .iter()
+                    .flat_map(|one| services.definitions_of(one));
                 self.wanted.extend(all.map(|one| Arc::clone(&one.app)));
             }
             Change::Group { group, .. } => {
