@@ -206,6 +206,8 @@ pub enum Effect {
     Volume(Box<super::VolumeEffect>),
     /// The only effect of a [`Command::Setup`].
     Setup(SetupEffect),
+    /// Stops all tasks of an app while a step writes to its volume, even if the app is unchanged.
+    StopForStep { app: PathId, step: PathId },
 }
 
 /// How many tasks an app has during a rolling update.

@@ -123,6 +123,11 @@ pub enum VolumeEffect {
         /// Tells it from an earlier procedure with the same id.
         started_at: Wall,
     },
+    /// A move or a conversion waits for these running steps.
+    AwaitSteps(Vec<PathId>),
+    /// The data that the apps get may lack the work of these steps. Each comes after the steps
+    /// that it depends on.
+    UndoSteps(Vec<PathId>),
 }
 
 /// The data on which an app continues without one of its volumes.

@@ -15,6 +15,7 @@ mod named;
 mod ports;
 mod proposal;
 mod roles;
+mod step_data;
 mod volumes;
 
 pub use archive::Archive;
@@ -44,6 +45,8 @@ pub struct Catalog {
     volumes: BTreeMap<PathId, Listed>,
     /// For the full name of each volume, the apps whose latest definitions mount it.
     mounted_by: BTreeMap<String, BTreeSet<PathId>>,
+    /// The apps whose latest definitions are steps.
+    steps: BTreeSet<PathId>,
     /// All groups, including the root and the parent of every app and group.
     groups: BTreeMap<PathId, GroupInfo>,
     /// The most recent changes of the catalog, oldest first.
@@ -102,6 +105,7 @@ impl Catalog {
             apps: BTreeMap::new(),
             volumes: BTreeMap::new(),
             mounted_by: BTreeMap::new(),
+            steps: BTreeSet::new(),
             groups: BTreeMap::from([(PathId::root(), GroupInfo::default())]),
             revisions: VecDeque::new(),
             ports: ServicePorts::new(config.service_ports.clone()),

@@ -50,6 +50,9 @@ impl Catalog {
     }
 
     pub(super) fn index_mounts(&mut self, app: &App) {
+        if app.is_step() {
+            self.steps.insert(app.id.clone());
+        }
         for name in app.mounted_names() {
             let apps = self.mounted_by.entry(name.into()).or_default();
             apps.insert(app.id.clone());
@@ -57,6 +60,7 @@ impl Catalog {
     }
 
     pub(super) fn unindex_mounts(&mut self, app: &App) {
+        self.steps.remove(&app.id);
         for name in app.mounted_names() {
             if let Some(apps) = self.mounted_by.get_mut(name) {
                 apps.remove(&app.id);
@@ -286,6 +290,7 @@ pub(super) fn check_mounts(catalog: &Catalog, proposal: &Proposal) -> Result<(),
     }
     for name in proposal.mounted_names() {
         check_writers(name, &layout, proposal)?;
+        check_steps(name, &layout, catalog, proposal)?;
     }
     Ok(())
 }
@@ -293,7 +298,9 @@ pub(super) fn check_mounts(catalog: &Catalog, proposal: &Proposal) -> Result<(),
 fn check_writers(name: &str, layout: &Layout<'_>, proposal: &Proposal) -> Result<(), Error> {
     let mut writers = Vec::new();
     let mut has_exclusive = false;
-    for definition in layout.apps_of(name) {
+    // Steps take turns with each other, and `check_steps` compares them with the services.
+    let apps = layout.apps_of(name).into_iter();
+    for definition in apps.filter(|one| !one.app.is_step()) {
         let access = definition.app.running_access_to(name);
         has_exclusive |= access == Some(Access::Exclusive);
         if access > Some(Access::Read) {
@@ -303,19 +310,54 @@ fn check_writers(name: &str, layout: &Layout<'_>, proposal: &Proposal) -> Result
     if writers.len() < 2 || !has_exclusive {
         return Ok(());
     }
-    let describe = |definition: &Definition| {
-        if definition.version == proposal.version {
-            definition.app.id.to_string()
-        } else {
-            String::from("another app")
-        }
-    };
     refuse(format!(
         "Both {} and {} would write to the volume {name}. Set `readOnly: true` in the mount of an \
          app that only reads. If the apps can write at the same time, set `concurrent: true` in \
          the mounts of all writers, and `upgradeStrategy.maximumOverCapacity: 0` in each one that \
          must not run beside its own replacement, such as a database.",
-        describe(writers[0]),
-        describe(writers[1])
+        describe(writers[0], proposal),
+        describe(writers[1], proposal)
     ))
+}
+
+fn describe(definition: &Definition, proposal: &Proposal) -> String {
+    if definition.version == proposal.version {
+        definition.app.id.to_string()
+    } else {
+        String::from("another app")
+    }
+}
+
+/// A step may take a volume from a service only if that service waits for the step.
+fn check_steps(
+    name: &str,
+    layout: &Layout<'_>,
+    catalog: &Catalog,
+    proposal: &Proposal,
+) -> Result<(), Error> {
+    let apps = layout.apps_of(name).into_iter();
+    let (steps, services): (Vec<_>, Vec<_>) = apps.partition(|one| one.app.is_step());
+    for step in steps {
+        let Some(wanted) = step.app.running_access_to(name) else {
+            continue;
+        };
+        for service in &services {
+            let access = service.app.running_access_to(name);
+            if !access.is_some_and(|access| access.conflicts_with(wanted)) {
+                continue;
+            }
+            let awaited = catalog.all_dependencies(&service.app, &proposal.apps);
+            if !awaited.contains(&step.app.id) {
+                return refuse(format!(
+                    "Both {} and {} would write to the volume {name}. To stop the app while the \
+                     step runs, add the step to the app's `dependsOn`. If both can write at the \
+                     same time, set `concurrent: true` in both mounts, and make the step depend on \
+                     the app.",
+                    describe(service, proposal),
+                    describe(step, proposal)
+                ));
+            }
+        }
+    }
+    Ok(())
 }

@@ -90,6 +90,13 @@ impl Record {
     /// What the current phase is waiting for.
     pub(super) fn waits_for(&self, host: &dyn Host, now: Now) -> String {
         let view = host.view();
+        if let Some(step) = self.awaited_step(view) {
+            // The viewers of a procedure see the apps that mount its volumes, but no others.
+            return match self.scope.mounting.contains(&step) {
+                true => format!("the step {step} is still running"),
+                false => "a step that uses the data is still running".into(),
+            };
+        }
         let mut pairs = self.pairs.iter();
         let is_created = |pair: &VolumePair| view.volumes.spare(&pair.spare, view.apps).is_some();
         let text = match self.common.phase {

@@ -55,6 +55,7 @@ mod record;
 mod scope;
 mod scratch;
 mod start;
+mod steps;
 mod testing;
 mod views;
 
@@ -62,6 +63,7 @@ pub use conversion::Rewrite;
 pub use interface::{Host, Order, Turn, View};
 pub use plan::agents_to_plan;
 pub use scope::Scope;
+pub use steps::{current_until, earliest};
 
 use crate::api::{Error, RefusalReason, Transfer};
 use crate::definition::PathId;

@@ -156,6 +156,7 @@ impl Running {
         let view = turn.view();
         let record = &self.record;
         match record.common.phase {
+            Phase::Preparing if record.awaited_step(view).is_some() => false,
             Phase::Stopping => {
                 record.hold == Hold::Stopped
                     && !record.sources().any(|one| one.is_used(view))

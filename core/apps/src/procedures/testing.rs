@@ -64,6 +64,18 @@ impl Record {
         self.ending().outcome == Outcome::Succeeded
     }
 
+    /// Whether the tested backup lacks the first run of a step, unlike the newest one.
+    fn was_premature(&self, now: Wall, view: View<'_>) -> bool {
+        let Some((id, tested)) = self.tested().zip(self.backup()) else {
+            return false;
+        };
+        let is_premature = |at: Wall| view.apps.was_prepared_after(id, at, now);
+        !self.has_passed()
+            && is_premature(tested.label.taken_at)
+            && (view.volumes.newest_available(id))
+                .is_some_and(|new| !is_premature(new.label.taken_at))
+    }
+
     /// Whether a user has changed the commands or the app since this test.
     fn is_outdated(&self, policy: &BackupPolicy, view: View<'_>) -> bool {
         let check = policy.test.as_ref().map(|test| &test.command);
@@ -94,7 +106,7 @@ impl History<'_> {
         };
         // A clock that was set back must not suspend the tests.
         let elapsed = Duration::from_millis(now.0.abs_diff(since.0));
-        elapsed >= pause || last.is_outdated(policy, view)
+        elapsed >= pause || last.is_outdated(policy, view) || last.was_premature(now, view)
     }
 
     fn last_pass(&self) -> String {
@@ -138,7 +150,11 @@ impl Procedures {
             policy_with_test(id, view).is_some_and(|one| history.is_due(one, now.wall, view))
                 && !teams.contains(&id.team())
                 && (self.refusals.get(*id)).is_none_or(|one| one.retry_at <= now.mono)
-                && view.volumes.newest_available(id).is_some()
+                && view.volumes.newest_available(id).is_some_and(|backup| {
+                    !view
+                        .volumes
+                        .awaits_steps(&backup.label.volume, now.wall, view.apps)
+                })
         });
         let last_end = |history: &History<'_>| {
             let last = history.failed.last().copied().or(history.passed);

@@ -50,6 +50,8 @@ impl Services {
                 effects.extend(self.task_effect(after, restarted.contains(id), is_rescaled));
             }
         }
+        let stops = self.stops_for_steps(deployment).into_iter();
+        effects.extend(stops.map(|(app, step)| Effect::StopForStep { app, step }));
         // The definition may already have the number, while autoscaling has chosen another.
         if deployment.apps.is_empty()
             && let Some(id) = rescaled
@@ -149,6 +151,7 @@ impl Services {
             groups,
             data,
             locks,
+            self.stops_for_steps(&changed.deployment),
         ))
     }
 }

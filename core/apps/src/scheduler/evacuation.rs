@@ -22,11 +22,12 @@ use tepui_core::time::Now;
 
 /// Whether other hosts or Tepui's load balancers must remove a task of the app before it stops.
 fn is_routed(app: &App) -> bool {
-    app.network.is_cluster() || !app.routing.published.is_empty()
+    // A step gets no requests, and the drain waits for its end.
+    !app.is_step() && (app.network.is_cluster() || !app.routing.published.is_empty())
 }
 
 fn can_move(app: &App) -> bool {
-    !app.is_bound_to_host() && !app.every_agent
+    !app.is_bound_to_host() && !app.every_agent && !app.is_step()
 }
 
 impl Services {
@@ -167,6 +168,9 @@ impl Services {
     fn progress_of(&self, open: &OpenEvacuation, now: Now) -> EvacuationProgress {
         let mut progress = open.progress.clone();
         progress.left = open.left.len() as u32;
+        let mut steps = self.agents_of_steps().into_iter();
+        let step = steps.find(|(_, agent_id)| open.directive.agents.contains(agent_id));
+        progress.running_step = step.map(|(id, _)| id.to_string());
         let action = &open.directive.action;
         if let Some(task_id) = open.left.first()
             && let Some(id) = PathId::of_task(task_id)

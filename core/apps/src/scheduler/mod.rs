@@ -34,6 +34,7 @@ mod roles;
 mod routing;
 mod secrets;
 mod setup;
+mod step_holds;
 mod steps;
 mod volume_changes;
 mod volumes;
@@ -226,6 +227,7 @@ impl Services {
                 continue;
             }
             self.tell_deployments(ToDeployments::Converging(&id), turn);
+            self.review_step_holds(&id, turn);
             // Decide whether the app must launch nothing because the state of its volumes is
             // unclear.
             self.tell_volumes(ToVolumes::Converging(&id), turn);

@@ -34,7 +34,8 @@ impl Services {
             return Ok(renewals);
         }
         let steps = self.steps_to_run(changes, proposal);
-        let missing = self.missing_dependencies(changes, &steps, proposal);
+        let mut missing = self.missing_dependencies(changes, &steps, proposal);
+        missing.extend(self.unchanged_stops(&steps, proposal));
         renewals.extend(missing.iter().map(|id| (id.clone(), Renewal::default())));
         let mut superseded = BTreeSet::new();
         for id in proposal

@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use tepui_core::ids::TaskId;
 use tepui_core::model::TaskState;
+use tepui_core::time::Wall;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Completion {
@@ -20,6 +21,15 @@ pub(super) struct Completion {
     /// that backup, so it counts as a run with an unknown outcome.
     #[serde(default)]
     doubtful_order: Option<Version>,
+    /// When the step's latest run ended. Release 0.4.0 did not record that.
+    #[serde(default)]
+    ended_at: Option<Wall>,
+    /// When a run of the step first succeeded. Release 0.4.0 did not record that.
+    #[serde(default)]
+    first_success_at: Option<Wall>,
+    /// For a service: whether a step was launched on its volume since it was stopped for steps.
+    #[serde(default)]
+    follows_step: bool,
 }
 
 /// Where a step stands in its current deployment.
@@ -42,6 +52,49 @@ impl Service {
             return Some(StepOutcome::Unknown);
         }
         self.step_run()?.outcome
+    }
+
+    /// Until when the step has last worked. `None` if it was never launched.
+    pub fn step_worked_until(&self, now: Wall) -> Option<Wall> {
+        let run = self.step_run()?;
+        Some(match run.outcome {
+            Some(_) => self.completion.ended_at.unwrap_or(run.order.0),
+            None => now,
+        })
+    }
+
+    pub fn first_step_success(&self) -> Option<Wall> {
+        self.completion.first_success_at
+    }
+
+    /// The task of a step that is at work, or may be.
+    pub fn step_task(&self) -> Option<&Task> {
+        let task = self.tasks.get(&self.step_run()?.task_id)?;
+        task.kill.is_none().then_some(&**task)
+    }
+
+    /// Whether the step has never succeeded, or has yet to finish the run that its `latest` version
+    /// orders.
+    pub fn has_work_left(&self, latest: &Definition) -> bool {
+        let is_reached = self
+            .active()
+            .is_some_and(|one| one.version == latest.version);
+        let has_succeeded = self.first_step_success().is_some()
+            || self.step_outcome() == Some(StepOutcome::Succeeded);
+        !has_succeeded
+            || matches!(self.stage(), Stage::Due | Stage::Running)
+            || (!is_reached && latest.run_order.is_some())
+    }
+
+    pub fn follows_step(&self) -> bool {
+        self.completion.follows_step
+    }
+
+    pub(super) fn set_follows_step(&mut self, follows_step: bool, cx: &mut Context<'_>) {
+        if self.completion.follows_step != follows_step {
+            self.completion.follows_step = follows_step;
+            self.store(cx);
+        }
     }
 
     /// Keeps the step from being launched for `order`, after a restore of the masters.
@@ -147,6 +200,10 @@ impl Service {
                 }
                 _ => StepOutcome::Unknown,
             });
+            self.completion.ended_at = Some(cx.now.wall);
+            if has_succeeded {
+                self.completion.first_success_at.get_or_insert(cx.now.wall);
+            }
             if task.reported == TaskState::Dropped && task.started_at.is_none() {
                 // The program has never started, so the order is still open.
                 self.completion.run = None;

@@ -85,6 +85,7 @@ pub struct Shared {
     pub prescribed: BTreeMap<PathId, BTreeMap<AgentId, usize>>,
     pub evacuations: Evacuations,
     pub named: NamedVolumes,
+    pub step_holds: super::StepHolds,
 }
 
 impl Shared {
@@ -119,6 +120,7 @@ impl Shared {
             prescribed: BTreeMap::new(),
             evacuations: Evacuations::default(),
             named: NamedVolumes::default(),
+            step_holds: super::StepHolds::default(),
         }
     }
 

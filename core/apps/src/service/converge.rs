@@ -48,6 +48,7 @@ impl Service {
         // previous version.
         self.is_refilling = false;
         self.stop_if_held(cx);
+        self.stop_for_step(cx);
         let app = &*active.app;
         let is_finished = if app.is_step() {
             self.converge_step(cx)

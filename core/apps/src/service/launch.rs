@@ -48,7 +48,7 @@ impl Service {
 
     /// Whether a new task may start now.
     fn can_start(&self, shared: &Shared) -> bool {
-        self.has_prerequisites(shared) && self.may_mount(shared)
+        self.has_prerequisites(shared) && self.may_mount(shared) && self.step_hold().is_none()
     }
 
     /// Adds the app to the queue of apps that wait for offers, or removes it, and asks the master

@@ -35,6 +35,7 @@ mod scratch;
 mod secret_rollback;
 mod secrets;
 mod spec;
+mod step_hold;
 mod tasks;
 mod uptime;
 mod volumes;
@@ -55,6 +56,7 @@ pub use record::{
 pub use rollout::{RolloutPlan, Verdict, why_paused};
 pub use scratch::{SCRATCH_MARK, ScratchVolume, is_scratch};
 pub use spec::{needs, spare_needs};
+pub use step_hold::{StepHold, StepHolds};
 pub use volumes::{Detached, Past, named_needs};
 
 use crate::api::{ActionKind, Event, FailedDeployment, Failure, Task};

@@ -23,6 +23,7 @@ use tepui_workload::Agent;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Mounting {
     hold: Option<ProcedureId>,
+    pub step_hold: Option<super::StepHold>,
     /// The agent with the volumes of the version that is launched next.
     pub host: Option<Arc<Agent>>,
     /// Whether the last offer of that agent did not fit.
@@ -85,6 +86,7 @@ impl Service {
     pub(super) fn cannot_refill(&self, app: &App, shared: &Shared) -> bool {
         self.fallback().is_some_and(|previous| {
             previous.app.must_stop_before(app)
+                || app.takes_data_from_step()
                 || self.has_lost_own_volumes(&previous.app)
                 || shared.named.check_volumes(&previous.app).is_err()
         })
@@ -106,6 +108,7 @@ impl Service {
             return false;
         };
         let takes_over = app.is_only_writer()
+            || app.takes_data_from_step()
             || previous.app.must_stop_before(app)
             || self.has_lost_own_volumes(&previous.app);
         takes_over && self.last_writer > Some(previous.version) && self.tasks.count(is_new) == 0
@@ -116,6 +119,7 @@ impl Service {
     pub(super) fn awaits_named_data(&self, shared: &Shared) -> bool {
         let mut mounts = self.active.iter().flat_map(|active| active.app.mounts());
         self.held_by().is_some()
+            || self.is_stopped_for_step()
             || mounts.any(|mount| {
                 let status = shared.named.statuses().get(&mount.volume);
                 status.is_some_and(|one| matches!(one.gate, Gate::Held(_) | Gate::Undecided))
@@ -191,6 +195,9 @@ impl Service {
             return Some(format!(
                 "It is stopped while the operation {procedure} works on its volumes."
             ));
+        }
+        if let Some(why) = self.why_step_hold() {
+            return Some(why.into());
         }
         if self.has_lost_own_volumes(&self.launch_version()?.app) {
             return Some(

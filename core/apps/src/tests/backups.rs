@@ -4,6 +4,7 @@ mod dumps;
 mod good;
 mod place;
 mod recovery;
+mod steps;
 mod storage;
 
 use super::hosts::{DAY, Host, sized};

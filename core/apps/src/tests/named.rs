@@ -4,6 +4,7 @@ mod data;
 mod definitions;
 mod downgrade;
 mod hosts;
+mod steps;
 mod writers;
 
 use super::hosts::{DAY, Host, config};

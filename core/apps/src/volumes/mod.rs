@@ -45,6 +45,7 @@ mod reclaim;
 mod recovery;
 mod rescue;
 mod spares;
+mod step_data;
 mod stray;
 mod views;
 

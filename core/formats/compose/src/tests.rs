@@ -371,6 +371,20 @@ fn a_database_on_a_host_path_stops_before_its_replacement_starts() {
 }
 
 #[test]
+fn a_step_on_the_volume_of_a_database_leaves_no_extra_capacity_so_that_it_stops() {
+    let text = web("volumes: [data:/data]\npre_start: [{command: a}]");
+    let text = text.replace("nginx", "postgres") + "\nvolumes: {data: {}}\n";
+    let project = read(&[("compose.yaml", &text)]).unwrap();
+    let db = app(&project, "web");
+    assert_eq!(db["upgradeStrategy"]["maximumOverCapacity"], 0);
+    assert_eq!(db["dependsOn"]["web-pre-start-1"], "completed");
+    // Other marks would change the projects that release 0.4.0 has deployed.
+    for name in ["web", "web-pre-start-1"] {
+        assert_eq!(app(&project, name)["volumes"][0]["concurrent"], true);
+    }
+}
+
+#[test]
 fn the_variables_of_the_shell_count_wherever_they_are_used() {
     let text = web("environment: [URL=$URL]\nvolumes: [~/data:/data]");
     let tree = Tree::of(&[

@@ -76,6 +76,7 @@ pub(super) fn directive(
             }
             EvacuationAction::ReplaceRouted { except }
         }
+        (HostStage::Replacing, DrainMethod::Immediate) => EvacuationAction::Hold,
         (HostStage::Replacing, _) => EvacuationAction::ReplaceAll,
         (HostStage::Stopping, _) => EvacuationAction::StopRouted,
         _ => {
@@ -140,7 +141,10 @@ pub(super) fn empty_agents(
     let agents = evacuated(order, removal.is_some(), stage, turn.cx);
     match stage {
         HostStage::Checking => check(order, removal, turn),
-        HostStage::Deactivating => deactivate(order, turn),
+        HostStage::Deactivating => deactivate(order, &agents, turn),
+        HostStage::Replacing if order.method == DrainMethod::Immediate => {
+            await_only_steps(&agents, turn);
+        }
         HostStage::Replacing => replace(order, &agents, turn),
         HostStage::Stopping => stop(order, &agents, turn),
         HostStage::Marking => mark(order, removal.is_some(), turn),
@@ -255,7 +259,7 @@ fn check(order: &DrainOrder, removal: Option<&RemovalOrder>, turn: &mut Turn<'_,
     turn.enter(HostStage::Deactivating);
 }
 
-fn deactivate(order: &DrainOrder, turn: &mut Turn<'_, '_>) {
+fn deactivate(order: &DrainOrder, agents: &[AgentId], turn: &mut Turn<'_, '_>) {
     let mut is_complete = true;
     for agent_id in &order.agents {
         if is_in_use(agent_id, turn.cx) {
@@ -268,10 +272,52 @@ fn deactivate(order: &DrainOrder, turn: &mut Turn<'_, '_>) {
     if !is_complete {
         return;
     }
-    if order.agents.is_empty() || order.method == DrainMethod::Immediate {
+    if order.agents.is_empty() || (order.method == DrainMethod::Immediate && agents.is_empty()) {
         turn.enter(HostStage::Marking);
     } else {
         turn.enter(HostStage::Replacing);
+    }
+}
+
+/// Returns whether a running step needs the agents, and waits for it if so. No further step starts
+/// on them, because they are deactivated. The procedure times out at the age `limit`.
+fn awaits_step(answers: &Answers<'_>, limit: Duration, turn: &mut Turn<'_, '_>) -> bool {
+    let mut all = answers.progress.iter();
+    let reported = all.find_map(|one| one.running_step.as_ref());
+    if let Some(step) = reported
+        && turn.record.awaited_step.is_none()
+    {
+        turn.note(&format!("Waiting for the step {step} to end."));
+    }
+    if reported.is_some() || answers.missing.is_empty() {
+        turn.record.awaited_step = reported.cloned();
+    }
+    let Some(step) = turn.record.awaited_step.clone() else {
+        return false;
+    };
+    let advice = format!(
+        "The remaining tasks keep running. Repeat the command, make the step fail with `tepui kill \
+         {step}`, or reactivate the agents with `tepui reactivate`."
+    );
+    let why = format!("The step {step} is still running");
+    if turn.age >= limit {
+        turn.time_out(limit, &why, &advice);
+    }
+    turn.why = Some(why);
+    true
+}
+
+/// The stage [`HostStage::Replacing`] of a drain that replaces nothing.
+fn await_only_steps(agents: &[AgentId], turn: &mut Turn<'_, '_>) {
+    let mut answers = Answers::of(agents, turn);
+    answers.skip_unresponsive(&turn.record);
+    if awaits_step(&answers, turn.record.timeout(), turn) {
+        return;
+    }
+    let is_late = turn.in_stage() >= ANSWER_TIMEOUT || turn.is_overdue();
+    match answers.why_pending() {
+        Some(why) if !is_late => turn.why = Some(why),
+        _ => turn.enter(HostStage::Marking),
     }
 }
 
@@ -284,12 +330,18 @@ fn replace(order: &DrainOrder, agents: &[AgentId], turn: &mut Turn<'_, '_>) {
         answers.skip_unresponsive(&turn.record);
     }
     note_replaced(&answers, turn);
+    let timeout = turn.record.timeout();
+    let limit = match order.method {
+        DrainMethod::StartFirst { moves_timeout } => moves_timeout.min(timeout),
+        DrainMethod::Immediate | DrainMethod::RoutedFirst { .. } => timeout,
+    };
+    if awaits_step(&answers, limit, turn) {
+        return;
+    }
     let Some(why) = answers.why_pending() else {
         return turn.enter(HostStage::Stopping);
     };
-    let timeout = turn.record.timeout();
-    if let DrainMethod::StartFirst { moves_timeout } = order.method {
-        let limit = moves_timeout.min(timeout);
+    if matches!(order.method, DrainMethod::StartFirst { .. }) {
         if turn.age >= limit {
             let advice = "The other tasks keep running. Repeat the command, drain without \
                           --start-first, or reactivate the agents with `tepui reactivate`.";

@@ -1,5 +1,6 @@
 //! What the masters store about a procedure.
 
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
@@ -93,6 +94,10 @@ pub(super) struct HostRecord {
     /// How many moves of a rebalance are complete.
     pub moved: u32,
     pub batch: Vec<ChosenTask>,
+    /// The step that a drain waits for. It is stored, so that the wait outlasts the absence of its
+    /// scheduler.
+    #[serde(default)]
+    pub awaited_step: Option<String>,
 }
 
 /// The time from `earlier` to `later`; zero if the clock was set back.
@@ -114,6 +119,7 @@ impl HostRecord {
             longest_drain: Duration::ZERO,
             moved: 0,
             batch: Vec::new(),
+            awaited_step: None,
         }
     }
 

@@ -121,6 +121,17 @@ impl<'a> Capacity<'a> {
                 prediction.verdict = Verdict::CannotTell(why);
             }
         }
+        // The model keeps a service running during its step. Really the step may use its capacity,
+        // and so may a waiting app, after which the service does not fit again.
+        let stops = self.schedulers[scheduler].stops_for_steps(&changed.deployment);
+        let depends_on_stop = match prediction.verdict {
+            Verdict::CannotTell(_) => false,
+            Verdict::Fits => !self.stuck.is_empty(),
+            Verdict::FitsByPreempting(_) | Verdict::DoesNotFit(_) => true,
+        };
+        if depends_on_stop && !stops.is_empty() {
+            prediction.verdict = Verdict::CannotTell(Uncertainty::Dependencies);
+        }
         if !is_held || changed.is_paused || !prediction.verdict.fits() {
             return Ok(prediction);
         }

@@ -112,6 +112,10 @@ pub struct EvacuationProgress {
     pub moves: Vec<MoveProgress>,
     /// What one of the remaining tasks waits for.
     pub why: Option<String>,
+    /// The id of a running step that needs one of the agents. No task must be stopped before it has
+    /// ended.
+    #[serde(default)]
+    pub running_step: Option<String>,
 }
 
 /// The state of an [`AppMove`].
@@ -137,6 +141,7 @@ impl EvacuationProgress {
             longest_drain: Duration::ZERO,
             moves: Vec::new(),
             why: None,
+            running_step: None,
         }
     }
 }
@@ -151,7 +156,8 @@ impl SchedulerReport {
             progress.apps.truncate(NAMED_MAX);
             progress.moves.truncate(super::hosts::AT_ONCE_MAX.into());
             let apps = progress.apps.iter_mut().map(|(app, _)| app);
-            for text in apps.chain(&mut progress.why) {
+            let others = progress.why.iter_mut().chain(&mut progress.running_step);
+            for text in apps.chain(others) {
                 crate::words::cut(text, TEXT_BYTES_MAX);
             }
         }

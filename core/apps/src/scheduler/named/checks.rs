@@ -114,7 +114,10 @@ impl Services {
             let Some(after) = &app.after else { continue };
             let entry = |access| (&app.id, rank, access);
             previous.extend(self.access_until_reached(app, name).map(entry));
-            following.extend(after.app.running_access_to(name).map(entry));
+            // A step stops the previous writer by itself.
+            if !after.app.is_step() {
+                following.extend(after.app.running_access_to(name).map(entry));
+            }
         }
         for (next, next_rank, wanted) in &following {
             for (app, rank, access) in &previous {

@@ -2,6 +2,7 @@
 //! out, so a change of several volumes or backups cannot fail halfway.
 
 mod copies;
+mod steps;
 
 use super::{Services, Turn};
 use crate::api::{
@@ -159,9 +160,12 @@ impl Services {
                 self.permit(&affected, rights)?;
             }
         }
-        let effects = self.volume_effects(change, force == Force::Always, rights, now)?;
+        let mut effects = self.volume_effects(change, force == Force::Always, rights, now)?;
+        // Steps start and end without a user, and do not change what is done to the data.
+        let basis = basis(&effects);
+        effects.extend(self.effect_on_steps(change, &effects, rights, now.wall));
         Ok(Plan {
-            basis: basis(&effects),
+            basis,
             effects: effects
                 .into_iter()
                 .map(Box::new)

@@ -5,6 +5,7 @@ use super::{BackupSchedule, Turn, Volumes, elapsed};
 use crate::api::{BackupOrigin, Error};
 use crate::definition::{BackupPolicy, PathId};
 use crate::keys::{self, BACKUP_SCHEDULE};
+use crate::service::Service;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::sync::Arc;
@@ -19,6 +20,8 @@ const MANUAL_MAX: usize = 100;
 /// The wait after the first failed attempt. It doubles, up to the period or [`RETRY_MAX`].
 const RETRY_FIRST: Duration = Duration::from_secs(5);
 const RETRY_MAX: Duration = Duration::from_secs(1800);
+/// How long a volume's first backup waits for the steps that prepare its data, at most.
+const STEPS_WAIT_MAX: Duration = Duration::from_secs(15 * 60);
 
 /// The team and the agent of an attached volume.
 fn turn_of(key: &Arc<str>, apps: Apps<'_>) -> Option<(Zone, AgentId)> {
@@ -178,7 +181,13 @@ impl Volumes {
         } else {
             is_ready
         };
-        if !is_active {
+        if !is_active || self.awaits_steps(key, now, apps) {
+            return false;
+        }
+        // The command is needed again once a step has stopped its app, and writes to the files.
+        let command_app = apps.catalog.app(&id).and_then(|one| one.app.backup_app());
+        let service = command_app.and_then(|app| apps.services.get(app));
+        if id.is_named_volume() && service.is_some_and(Service::is_stopped_for_step) {
             return false;
         }
         if let Some(failure) = &schedule.failure
@@ -190,7 +199,37 @@ impl Volumes {
                 return false;
             }
         }
-        !self.has_current_backup(key, policy, now)
+        !self.has_current_backup(key, policy, now) || self.has_premature_backup(key, &id, now, apps)
+    }
+
+    /// When the scheduled backups of a volume were taken.
+    fn scheduled_times(&self, key: &str) -> impl Iterator<Item = Wall> {
+        let all = self.backups.of_volume(key);
+        let scheduled = all.filter(|backup| backup.origin == BackupOrigin::Scheduled);
+        scheduled.map(|backup| backup.label.taken_at)
+    }
+
+    /// Whether the first scheduled backup of a volume waits for a step. It would have no tables.
+    pub fn awaits_steps(&self, key: &str, now: Wall, apps: Apps<'_>) -> bool {
+        let schedule = self.backups.schedules.get(key);
+        let Some((schedule, policy)) = schedule.zip(apps.policy_of_volume(key)) else {
+            return false;
+        };
+        // A clock that was set back must not extend the wait.
+        let waited = Duration::from_millis(now.0.abs_diff(schedule.since.0));
+        waited < STEPS_WAIT_MAX.min(policy.every)
+            && self.scheduled_times(key).next().is_none()
+            && PathId::of_volume(key).is_some_and(|id| apps.is_unprepared(&id))
+    }
+
+    /// Whether the only scheduled backup was taken because that wait had ended, and the steps have
+    /// succeeded since. The prepared data must not wait for the next period.
+    fn has_premature_backup(&self, key: &str, id: &PathId, now: Wall, apps: Apps<'_>) -> bool {
+        let mut times = self.scheduled_times(key);
+        let (Some(taken_at), None) = (times.next(), times.next()) else {
+            return false;
+        };
+        apps.was_prepared_after(id, taken_at, now) && !apps.is_unprepared(id)
     }
 
     /// Whether the current period has a scheduled backup that is not known to be lost.

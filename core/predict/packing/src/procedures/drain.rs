@@ -5,6 +5,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use tepui_apps::PathId;
 use tepui_capacity::{Capacity, Outage, Preempted, Verdict};
 use tepui_core::ids::AgentId;
 use tepui_core::message::hosts::DrainMethod;
@@ -43,6 +44,10 @@ pub struct DrainOutlook {
     pub absent_scheduler: Option<String>,
     /// Sentences about the domains and apps that depend on a task without a replacement.
     pub warnings: Vec<String>,
+    /// See [`Survey::awaited_steps`].
+    pub steps: BTreeSet<String>,
+    /// The named volumes, and the apps with idle volumes, whose data stays on the agents.
+    pub data: BTreeSet<String>,
 }
 
 impl DrainOutlook {
@@ -83,6 +88,14 @@ impl Survey {
         routed.map(|app| app.key.1.as_str()).collect()
     }
 
+    /// The ids of the running steps for which a drain of these agents waits.
+    #[must_use]
+    pub fn awaited_steps(&self, agents: &[AgentId]) -> BTreeSet<String> {
+        let is_drained = |id: &AgentId| agents.contains(id) && self.is_serving(id);
+        let steps = self.steps.iter().filter(|(_, id)| is_drained(id));
+        steps.map(|(step, _)| step.clone()).collect()
+    }
+
     /// The method of a plain drain of these agents.
     #[must_use]
     pub fn routed_first(&self, agents: &[AgentId]) -> DrainMethod {
@@ -97,7 +110,10 @@ impl Survey {
     /// Predicts a drain of these agents that starts the replacements first.
     #[must_use]
     pub fn outlook(&self, agents: &[AgentId]) -> DrainOutlook {
-        let mut outlook = DrainOutlook::default();
+        let mut outlook = DrainOutlook {
+            steps: self.awaited_steps(agents),
+            ..DrainOutlook::default()
+        };
         let tasks = self.tasks_on(agents);
         let stuck = self.stuck(agents, &tasks, &mut outlook);
         let applications = self.apps.iter().map(|app| &*app.rules.application);
@@ -107,7 +123,12 @@ impl Survey {
             let app = self.app(index);
             let fate = match app {
                 // A named volume has a placeholder even while a task mounts it.
-                None if self.placeholders.contains(&task.name) => continue,
+                None if self.placeholders.contains(&task.name) => {
+                    let owner = task.name.rsplit(' ').next().and_then(PathId::of_volume);
+                    outlook.data.extend(owner.map(|id| id.shown()));
+                    continue;
+                }
+                Some(app) if app.rules.app.is_step() => continue,
                 // This task of an app has just stopped.
                 None if applications.contains(&*task.application) => continue,
                 None => Fate::Foreign,

@@ -19,7 +19,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use tepui_apps::placement::AppPlacement;
 use tepui_apps::{AppView, PathId};
-use tepui_core::ids::FrameworkId;
+use tepui_core::ids::{AgentId, FrameworkId};
 use tepui_export::Export;
 
 /// Identifies an app by its scheduler's framework and its id.
@@ -64,14 +64,15 @@ impl SurveyedApp {
     /// Whether the scheduler can move the app's tasks to other agents.
     #[must_use]
     pub fn can_move(&self) -> bool {
-        !self.rules.app.is_bound_to_host() && !self.rules.app.every_agent
+        let app = &self.rules.app;
+        !app.is_bound_to_host() && !app.every_agent && !app.is_step()
     }
 
     /// Whether the app is on the cluster network or has `publish`.
     #[must_use]
     pub fn is_routed(&self) -> bool {
         let app = &self.rules.app;
-        app.network.is_cluster() || !app.routing.published.is_empty()
+        !app.is_step() && (app.network.is_cluster() || !app.routing.published.is_empty())
     }
 
     /// Whether the app's `upgradeStrategy` allows no extra instance, so a task stops before its
@@ -94,6 +95,8 @@ pub struct Survey {
     owners: Vec<Option<usize>>,
     /// The names of those of [`Snapshot::running`] that stand for volumes.
     placeholders: BTreeSet<String>,
+    /// The id of each running step, with each agent that it needs.
+    steps: Vec<(String, AgentId)>,
 }
 
 impl Survey {
@@ -108,6 +111,7 @@ impl Survey {
         };
         let export = exported.export;
         let mut apps = Vec::new();
+        let mut steps = Vec::new();
         let mut by_task: BTreeMap<String, usize> = BTreeMap::new();
         for framework in &export.frameworks {
             let Some((stored, id)) = framework.apps().zip(framework.info.id.as_ref()) else {
@@ -115,6 +119,8 @@ impl Survey {
             };
             let damaged = |why| ReadError::Mismatch(format!("{}: {why}", framework.info.name));
             let services = stored.restore(export.taken_at).map_err(damaged)?;
+            let needed = services.agents_of_steps().into_iter();
+            steps.extend(needed.map(|(step, agent_id)| (step.to_string(), agent_id.clone())));
             let mut rules = exported.apps.remove(id.as_str()).unwrap_or_default();
             for view in services.apps(&PathId::root()) {
                 let app_id = &view.definition.app.id;
@@ -134,6 +140,7 @@ impl Survey {
             snapshot: state.snapshot,
             owners,
             placeholders: exported.placeholders,
+            steps,
         })
     }
 

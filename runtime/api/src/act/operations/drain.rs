@@ -116,19 +116,27 @@ pub(super) fn outlook(survey: Result<Survey, String>, agents: &[AgentId]) -> Dra
 /// What a plain drain adds to the preview of an immediate one. See [`merge`].
 #[must_use]
 pub fn of_routed(survey: &Survey, agents: &[AgentId]) -> Preview {
+    let mut preview = Preview::default();
+    preview
+        .effects
+        .extend(of_steps(&survey.awaited_steps(agents)));
     let apps = survey.routed_apps(agents);
-    if apps.is_empty() {
-        return Preview::default();
-    }
-    let names = some_of(apps);
-    Preview {
-        effects: vec![format!(
+    if !apps.is_empty() {
+        let names = some_of(apps);
+        preview.effects.push(format!(
             "First, the instances of {names} are moved if possible, and otherwise stopped once \
              they receive no more requests."
-        )],
-        routed_apps: Some(names),
-        ..Preview::default()
+        ));
+        preview.routed_apps = Some(names);
     }
+    preview
+}
+
+/// The sentence about the running steps that a drain waits for.
+pub(super) fn of_steps(steps: &BTreeSet<String>) -> Option<String> {
+    let names = some_of(steps.iter().map(String::as_str));
+    let count = counted(steps.len(), "running step");
+    (!steps.is_empty()).then(|| format!("Waits for the end of {count} ({names})."))
 }
 
 const fn sentence(fate: Fate) -> &'static str {
@@ -145,11 +153,15 @@ const fn sentence(fate: Fate) -> &'static str {
 /// What happens to the tasks in a drain that starts the replacements first. See [`merge`].
 #[must_use]
 pub fn of_outlook(outlook: &DrainOutlook) -> Preview {
-    let mut effects = Vec::new();
+    let mut effects = Vec::from_iter(of_steps(&outlook.steps));
     for (fate, names) in &outlook.tasks {
         let count = counted(names.len(), "task");
         let names = some_of(names.iter().map(String::as_str));
         effects.push(format!("{}: {count} ({names}).", sentence(*fate)));
+    }
+    if !outlook.data.is_empty() {
+        let names = some_of(outlook.data.iter().map(String::as_str));
+        effects.push(format!("The data of {names} stays on the host."));
     }
     effects.extend(outlook.warnings.iter().cloned());
     if outlook.fits() == Some(false) {
@@ -216,7 +228,8 @@ mod tests {
             .outlook(&[agent_id(0)]);
         let bound = format!("{}: 1 task (/shop/db).", sentence(Fate::HasVolume));
         let effects = of_outlook(&outlook).effects;
-        assert_eq!((effects.len(), &effects[0]), (2, &bound));
-        assert!(effects[1].starts_with("Does not fit"), "{effects:?}");
+        assert_eq!((effects.len(), &effects[0]), (3, &bound));
+        assert_eq!(effects[1], "The data of /shop/data stays on the host.");
+        assert!(effects[2].starts_with("Does not fit"), "{effects:?}");
     }
 }

@@ -252,6 +252,8 @@ fn check(
     if order.drain.method != DrainMethod::Immediate {
         preview.effects.extend(drain::of_outlook(&outlook).effects);
         preview.cannot_tell = outlook.uncertainty.is_some();
+    } else {
+        preview.effects.extend(drain::of_steps(&outlook.steps));
     }
     let warnings = unserved.iter().map(|text| format!("Warning: {text}"));
     preview.effects.extend(warnings);

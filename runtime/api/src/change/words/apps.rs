@@ -249,7 +249,7 @@ impl Wording<'_> {
         let is_about_several = !matches!(self.part.subject, Subject::App | Subject::Pod);
         let mut effects = Vec::from_iter(&self.part.effects);
         effects.retain(|(_, effect)| match effect {
-            Effect::Remove { .. } => false,
+            Effect::Remove { .. } | Effect::StopForStep => false,
             Effect::Awaited => is_about_several,
             _ => true,
         });

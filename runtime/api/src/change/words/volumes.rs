@@ -2,7 +2,7 @@
 
 mod operations;
 
-pub use operations::earlier_data;
+pub use operations::{earlier_data, undone_steps};
 
 use crate::change::{Change, Done, Planned};
 use crate::query::start;
@@ -35,8 +35,15 @@ pub(super) fn preview(order: &Order, plan: &Plan, to: &Connection<'_>) -> Planne
 /// The result of a change that had these effects. A repeated request has none.
 #[must_use]
 pub fn done(change: &Change, effects: &[VolumeEffect], now: Moment) -> Done {
+    let mut done = Words::new(change, effects, now).done();
+    // An operation names the steps when it ends. A step that is repeated earlier gets the old data.
+    if let Some(VolumeEffect::UndoSteps(steps)) = effects.last()
+        && change.operation_id().is_none()
+    {
+        done = format!("{done} {}", undone_steps(steps));
+    }
     Done {
-        done: Words::new(change, effects, now).done(),
+        done,
         operation: change.operation_id().map(String::from),
         repeated: matches!(effects, [] | [VolumeEffect::AlreadyStarted(_)]),
         ..Done::default()
@@ -273,6 +280,9 @@ impl<'a> Words<'a> {
             VolumeEffect::AlreadyStarted(id) => {
                 format!("The operation {id} has already been started.")
             }
+            VolumeEffect::AwaitSteps(steps) => operations::awaited_steps(steps),
+            // Users also read a hint if they skip the confirmation.
+            VolumeEffect::UndoSteps(steps) => return planned.hints.push(undone_steps(steps)),
             VolumeEffect::Control { kind, .. } => return self.add_control(*kind, planned),
         };
         planned.preview.effects.push(text);

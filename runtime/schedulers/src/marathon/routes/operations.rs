@@ -303,13 +303,25 @@ fn is_visible(call: &Call, procedure: &VolumeProcedure) -> bool {
     all.all(|app| sees(&call.caller, app))
 }
 
+/// Adds the steps that the caller may see to the result of a restore or an import.
+fn with_steps(call: &Call, mut found: VolumeProcedure) -> VolumeProcedure {
+    found.steps.retain(|step| sees(&call.caller, step));
+    if let Some(end) = &mut found.view.procedure.end
+        && !found.steps.is_empty()
+    {
+        let steps = tepui_api::change::words::volumes::undone_steps(&found.steps);
+        end.text = format!("{} {steps}", end.text);
+    }
+    found
+}
+
 /// The operation with this id, if the caller may see it.
 pub async fn find(call: &Call, id: &str) -> Result<VolumeProcedure, Error> {
     if let Some(id) = ProcedureId::parse(id)
         && let Some(found) = call.read(move |all, now| all.procedure(now, &id)).await?
         && is_visible(call, &found)
     {
-        return Ok(found);
+        return Ok(with_steps(call, found));
     }
     let message = format!("there is no operation {}", excerpt(id));
     Err(refused(RefusalReason::Missing, message))
@@ -318,7 +330,7 @@ pub async fn find(call: &Call, id: &str) -> Result<VolumeProcedure, Error> {
 async fn visible(call: &Call) -> Result<Vec<VolumeProcedure>, Error> {
     let mut all = call.read(Services::procedures).await?;
     all.retain(|procedure| is_visible(call, procedure));
-    Ok(all)
+    Ok(all.into_iter().map(|one| with_steps(call, one)).collect())
 }
 
 /// The operations that the caller may see.

@@ -1,5 +1,9 @@
 //! Decides which services may write to a volume at the same time, and which of them may run beside
 //! their own replacements.
+//!
+//! The scheduler stops a single instance without extra capacity while a step writes to its volume,
+//! unless the step depends on it. So the mounts of steps stay `concurrent`, as release 0.4.0 wrote
+//! them. A changed mount would run the step, and stop the database, although the file is unchanged.
 
 use super::super::{Context, Draft};
 use crate::remark::Remark;

@@ -40,6 +40,8 @@ pub struct Bench {
     pub instance: Option<Peer>,
     /// Whether the scheduler has a task left for an action.
     pub is_pending: fn(&EvacuationAction) -> bool,
+    /// The step that the scheduler reports as running on each agent.
+    pub running_step: Option<String>,
     pub busy_agents: Vec<(AgentId, ProcedureId)>,
     pub directives: Directives,
     /// The moves that the scheduler has carried out.
@@ -67,6 +69,7 @@ impl Bench {
             agents_finish: true,
             instance: None,
             is_pending: |_| false,
+            running_step: None,
             busy_agents: Vec::new(),
             directives: Directives::default(),
             moved: Vec::new(),
@@ -218,6 +221,7 @@ impl Bench {
 
     fn progress(&mut self, evacuation: &Evacuation) -> EvacuationProgress {
         let mut progress = EvacuationProgress::idle(evacuation);
+        progress.running_step.clone_from(&self.running_step);
         if (self.is_pending)(&evacuation.action) {
             progress.total = 1;
             progress.left = 1;

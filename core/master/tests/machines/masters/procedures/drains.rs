@@ -310,3 +310,29 @@ fn operations_leave_the_last_record_to_a_scheduler() {
     let refusal = bench.begin("e", MINUTE, start_first(&bench, 1));
     assert!(matches!(refusal, Err(Refusal::Unsupported(_))));
 }
+
+#[test]
+fn each_kind_of_drain_waits_for_a_running_step() {
+    let immediate = |bench: &Bench| HostOrder::Drain(bench.drain_of(0, DrainMethod::Immediate));
+    let orders: [fn(&Bench) -> HostOrder; 3] = [|bench| start_first(bench, 0), plain, immediate];
+    for order in orders {
+        let mut bench = Bench::start();
+        bench.running_step = Some("/migrate".into());
+        bench.begin("d", SECOND * 5, order(&bench)).unwrap();
+        let end = bench.end("d");
+        assert_eq!(end.outcome, Outcome::TimedOut);
+        assert!(end.text.contains("step /migrate is still"), "{end:?}");
+        assert_eq!(drain_state(&bench), None);
+
+        bench.begin("e", MINUTE * 4, order(&bench)).unwrap();
+        bench.run_for(SECOND * 11);
+        bench.fail_over();
+        bench.run_for(SECOND);
+        assert!(!bench.is_told(&StopRouted));
+        assert_eq!(drain_state(&bench), None);
+        bench.running_step = None;
+        assert_eq!(bench.end("e").outcome, Outcome::Succeeded);
+        let notes = bench.record("e").notes;
+        assert_eq!(notes[0].text, "Waiting for the step /migrate to end.");
+    }
+}

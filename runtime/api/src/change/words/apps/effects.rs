@@ -18,6 +18,14 @@ pub(super) fn say_effects(preview: &mut Preview, change: &Change, part: &Part, i
         let (ends, text) = match *effect {
             Effect::Awaited | Effect::Stop(0) => continue,
             Effect::Run => (0, format!("Runs the step {app} once.")),
+            Effect::StopForStep => {
+                let mut all = part.effects.iter();
+                let is_counted = all.any(|(other, effect)| {
+                    other == app && matches!(effect, Effect::Replace { .. } | Effect::Stop(_))
+                });
+                let text = format!("Stops {app} while a step writes to its volume.");
+                (if is_counted { 0 } else { 1 }, text)
+            }
             Effect::Start(_) if is_group && part.is_new => (0, format!("Starts {app}.")),
             Effect::Start(count) => (0, format!("Starts {} of {app}.", instances(count))),
             Effect::Stop(count) => (count, format!("Stops {} of {app}.", instances(count))),

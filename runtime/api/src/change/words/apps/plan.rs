@@ -91,6 +91,8 @@ pub enum Effect {
     Remove {
         running: u32,
     },
+    /// The app is down while a step writes to its volume. It may have another effect too.
+    StopForStep,
 }
 
 /// How a rolling update replaces instances.

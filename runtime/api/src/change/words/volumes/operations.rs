@@ -67,6 +67,28 @@ pub fn earlier_data(app: &str, backup: &Backup, now: Moment) -> String {
     )
 }
 
+/// Says that data may lack the work of these steps, and how to repeat them.
+#[must_use]
+pub fn undone_steps(steps: &[PathId]) -> String {
+    match steps {
+        [step] => format!(
+            "The data may lack the changes of the step {step}. Once the data is in place, `{}` \
+             repeats that step.",
+            command(["restart", step.as_str()])
+        ),
+        _ => format!(
+            "The data may lack the changes of the steps {}. Once the data is in place, repeat them \
+             in this order with `tepui restart STEP`.",
+            listed(steps.iter())
+        ),
+    }
+}
+
+pub(super) fn awaited_steps(steps: &[PathId]) -> String {
+    let count = counted(steps.len(), "running step");
+    format!("Waits for the end of {count} ({}).", listed(steps.iter()))
+}
+
 impl Words<'_> {
     /// The existing operation, in words that can follow a verb.
     pub(super) fn operation(&self) -> String {

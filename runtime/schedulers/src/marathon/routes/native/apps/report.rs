@@ -218,6 +218,13 @@ impl Facts {
         // What no change names, such as a step that runs again, follows from a changed one.
         let cause = parts.iter().position(|part| !part.is_unchanged);
         let index_of = |id: &PathId| self.index_of(id).or(cause).unwrap_or(0);
+        // These come first, because a preview shortens a long list.
+        for effect in &self.plan.effects {
+            if let Planned::StopForStep { app, step } = effect {
+                let part = &mut parts[index_of(step)];
+                part.effects.push((app.to_string(), Effect::StopForStep));
+            }
+        }
         for (app, effect) in self.effects(changed) {
             let part = &mut parts[index_of(app)];
             part.effects.push((app.to_string(), effect));
