@@ -1,6 +1,7 @@
 //! Draws the next definition of the site, by editing the current one.
 
 use super::draw::Operator;
+use super::rules::take_turns;
 use super::{
     AppSpec, MountSpec, OWN_PATH, Order, Overview, STEP, SiteFile, SiteOrder, Storage, Usage,
     VOLUME_NAMES, VolumeSpec,
@@ -49,22 +50,28 @@ fn mounts_mut(app: &mut AppSpec) -> &mut [MountSpec] {
 /// Corrects the mistakes that an edit may have made.
 fn correct(file: &mut SiteFile) {
     let volumes = &mut file.volumes;
-    let mut writers: Vec<(String, Usage)> = Vec::new();
-    file.apps.retain(|_, app| {
+    let mut writers: Vec<(String, String, Usage)> = Vec::new();
+    file.apps.retain(|own, app| {
         let Storage::Mounts(mounts) = &mut app.storage else {
             return true;
         };
         mounts.retain(|mount| volumes.contains_key(&mount.volume));
         for mount in mounts.iter_mut() {
-            let mut others = writers.iter().filter(|(name, _)| *name == mount.volume);
-            if others.any(|(_, usage)| usage.excludes(mount.usage)) {
+            let mut others = writers.iter().filter(|(_, name, _)| *name == mount.volume);
+            if others
+                .any(|(other, _, usage)| usage.excludes(mount.usage) && !take_turns(own, other))
+            {
                 mount.usage = Usage::Reads;
             }
             if mount.usage == Usage::WritesAlone {
                 app.instances = app.instances.min(1);
             }
         }
-        writers.extend(mounts.iter().map(|one| (one.volume.clone(), one.usage)));
+        writers.extend(
+            mounts
+                .iter()
+                .map(|one| (own.clone(), one.volume.clone(), one.usage)),
+        );
         !mounts.is_empty()
     });
     for (name, spec) in volumes {
@@ -121,7 +128,14 @@ impl Operator {
 
     fn deploy_file(&mut self, mut file: SiteFile) -> Order {
         if self.has_step && !file.apps.contains_key(STEP) {
-            let mounts = file.apps.get("web").map(|web| web.mounts().to_vec());
+            let mut mounts = file.apps.get("web").map(|web| web.mounts().to_vec());
+            // Such a step stops `web`.
+            if self.rng.chance(1, 2) {
+                let all = mounts.iter_mut().flatten();
+                for mount in all.filter(|one| one.usage == Usage::Shares) {
+                    mount.usage = Usage::WritesAlone;
+                }
+            }
             let storage = mounts
                 .filter(|all| !all.is_empty())
                 .map_or(Storage::None, Storage::Mounts);

@@ -35,6 +35,11 @@ fn has(all: &[MountSpec], mount: &MountSpec) -> bool {
     all.any(|one| one.volume == mount.volume && one.path == mount.path)
 }
 
+/// Whether one app is the step, and the other one awaits it, and so can stop for it.
+pub(super) fn take_turns(one: &str, other: &str) -> bool {
+    matches!((one, other), (STEP, "web") | ("web", STEP))
+}
+
 impl SiteFile {
     /// The first broken rule among those that depend on nothing else.
     #[must_use]
@@ -54,9 +59,13 @@ impl SiteFile {
             let running = users
                 .iter()
                 .filter(|(user, app)| app.instances > 0 || *user == STEP);
-            let mut usages = Vec::from_iter(running.filter_map(|(_, app)| app.usage(name)));
-            usages.sort();
-            if matches!(usages[..], [.., weaker, stronger] if weaker.excludes(stronger)) {
+            let usages = running.filter_map(|(user, app)| Some((&***user, app.usage(name)?)));
+            let usages = Vec::from_iter(usages);
+            let has_rival = |(user, usage): &(&str, Usage)| {
+                let mut others = usages.iter().filter(|(other, _)| other != user);
+                others.any(|(other, own)| own.excludes(*usage) && !take_turns(user, other))
+            };
+            if usages.iter().any(has_rival) {
                 return Some("several apps would write to a volume");
             }
             if let Some(app) = &spec.backup_app

@@ -14,8 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_apps::{
-    Availability, BackupOrigin, BackupPolicy, BackupView, PathId, Retention, Services, VolumeState,
-    VolumeView,
+    AppView, Availability, BackupOrigin, BackupPolicy, BackupView, PathId, Retention, Services,
+    VolumeState, VolumeView,
 };
 use tepui_core::allocator::Options;
 use tepui_core::ids::AgentId;
@@ -157,6 +157,16 @@ pub(super) fn period_of(policy: &BackupPolicy, time: Wall) -> i64 {
 }
 
 /// The backup policy of the app that an attached volume belongs to.
+/// The steps that may prepare the data of an app or a named volume.
+pub(super) fn steps_of(leader: &Services, owner: &PathId) -> Vec<AppView> {
+    let mut steps = leader.apps(&PathId::root());
+    steps.retain(|view| {
+        let app = &view.definition.app;
+        app.is_step() && (owner.is_named_volume() || app.lifecycle.depends_on.contains_key(owner))
+    });
+    steps
+}
+
 pub(super) fn policy_of(leader: &Services, volume: &VolumeView) -> Option<BackupPolicy> {
     if volume.state != VolumeState::Attached {
         return None;
@@ -297,7 +307,12 @@ impl Deadlines {
                 // The leader may not have received the last failure yet, so allow one more.
                 let earlier = self.earlier_failures.get(&view.key);
                 let in_a_row = failures - earlier.copied().unwrap_or(0);
-                doubled(RETRY_FIRST, in_a_row, policy.every)
+                let retry = doubled(RETRY_FIRST, in_a_row, policy.every);
+                // The first backup may wait one period for a step.
+                match steps_of(leader, &view.definition.app.id).is_empty() {
+                    true => retry,
+                    false => retry + policy.every,
+                }
             } else {
                 continue;
             };

@@ -1,14 +1,14 @@
 //! Checks what a poll decides: attempts, their targets, deletions and warnings.
 
-use super::super::deadlines::{is_disputed, millis, period_of, policy_of};
+use super::super::deadlines::{is_disputed, millis, period_of, policy_of, steps_of};
 use super::{BackupRules, DELETED, Lists, SCHEDULED, Schedule, is_lost};
 use crate::operator::model::Verdict;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_apps::{
-    Availability, BackupCopy, BackupJob, BackupOrigin, BackupPolicy, BackupView, DeletionCause,
-    Services, Task, VolumeState, VolumeView,
+    AppView, Availability, BackupCopy, BackupJob, BackupOrigin, BackupPolicy, BackupView,
+    DeletionCause, Services, Task, VolumeState, VolumeView,
 };
 use tepui_core::time::{Now, Wall, doubled};
 use tepui_workload::Agent;
@@ -34,6 +34,18 @@ pub(super) struct Volume {
     is_orphan: bool,
     /// Whether a search, a dispute or an operation may delay its backups.
     is_held: bool,
+    /// Whether a step may delay its first backup, or cause a second one.
+    has_step: bool,
+    /// Whether a deployment has yet to finish the run of a step that depends on its app.
+    awaits_step: bool,
+}
+
+fn has_open_order(step: &AppView) -> bool {
+    let order = step.definition.run_order;
+    let run = step.step_run.as_ref();
+    let has_ended = run.is_some_and(|run| Some(run.order) == order && run.outcome.is_some());
+    let is_skipped = step.definition.app.instances == 0;
+    step.deployment.is_some() && order.is_some() && !has_ended && !is_skipped
 }
 
 impl Volume {
@@ -48,7 +60,10 @@ impl Volume {
             .filter(|one| one.state == VolumeState::Attached)
         {
             let app = &view.definition.app.id;
+            let steps = steps_of(leader, app);
             volumes.push(Volume {
+                has_step: !steps.is_empty(),
+                awaits_step: !app.is_named_volume() && steps.iter().any(has_open_order),
                 view: view.clone(),
                 policy: policy_of(leader, view),
                 task: (view.task_id.as_ref()).and_then(|id| leader.task(id).cloned()),
@@ -195,6 +210,17 @@ impl BackupRules {
                 && (0..=1).contains(&ahead)
                 && !is_lost(one)
         });
+        let scheduled = lists
+            .of_volume(key)
+            .filter(|one| one.backup.origin == BackupOrigin::Scheduled && one.deletion.is_none());
+        let scheduled = scheduled.count();
+        let is_new = |since: Wall| (0..millis(policy.every)).contains(&(now.0 - since.0));
+        if volume.awaits_step && scheduled == 0 && self.schedules[key].since.is_some_and(is_new) {
+            return Rule::Forbidden;
+        }
+        if volume.has_step && scheduled <= 1 && (is_ready || volume.is_named) {
+            return Rule::Allowed;
+        }
         if has_backup || !(is_ready || volume.is_named) {
             return Rule::Forbidden;
         }

@@ -78,7 +78,8 @@ impl Duty {
             Duty::Open { .. } | Duty::Grow { .. } => ("site.volumes-are-provided", 8),
             // Until an offer has confirmed it, the scheduler waits for the reservation's timeout.
             Duty::Create { .. } => ("site.volumes-are-provided", 30),
-            Duty::BackUp { .. } => ("site.backups-are-made", 20),
+            // The first backup may wait one period for the step.
+            Duty::BackUp { .. } => ("site.backups-are-made", 20 + BACKUP_EVERY.as_secs()),
             Duty::Delete { .. } => ("site.nothing-is-left-over", 12),
             Duty::List { .. } => ("site.volumes-with-data-are-listed", 5),
             Duty::Settle { .. } => ("operations.a-failure-changes-nothing", 45),

@@ -3,7 +3,7 @@
 use super::host_work::is_movable;
 use super::tracked::{Harm, Tracked};
 use crate::operator::model::{Verdict, Work};
-use crate::site::{Context, Site};
+use crate::site::{Context, Site, services};
 use std::time::Duration;
 use tepui_core::ids::TaskId;
 use tepui_core::message::hosts::{DrainMethod, HostOrder};
@@ -102,6 +102,28 @@ impl Site {
         {
             let found = format!("{} leaves {app} {serving} of {instances} instances", one.id);
             return Err((CAPACITY, found));
+        }
+        Ok(())
+    }
+
+    /// Checks that the signal to a step does not come from an undisturbed drain.
+    pub(crate) fn check_drained_step(&self, cx: &Context<'_>, task_id: &TaskId) -> Verdict {
+        let process = &self.hosts.processes[task_id];
+        let task = services(cx).and_then(|leader| leader.task(task_id));
+        // The scheduler kills a step for other reasons, and cannot report one that it has lost.
+        if task.is_none_or(|task| task.kill.is_some()) || !self.is_reachable_since_start(process) {
+            return Ok(());
+        }
+        let history = self.marks.get(&process.agent_id);
+        for one in self.running().filter(|one| one.harm == Harm::Nothing) {
+            if history.is_some_and(|own| own.drained_by.as_ref() == Some(&one.id))
+                && one.host_work.as_ref().is_some_and(|work| !work.has_warned)
+                && self.is_left_to(one, &process.agent_id)
+                && self.rescued_at.is_none()
+            {
+                let found = format!("{} stops the step {task_id}", one.id);
+                return Err(("operations.drains-wait-for-steps", found));
+            }
         }
         Ok(())
     }

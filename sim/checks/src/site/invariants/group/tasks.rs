@@ -2,7 +2,7 @@
 
 use super::host_work::is_movable;
 use super::tracked::{Harm, STOP_LAG, Tracked};
-use crate::operator::model::{AppSpec, Owner, SiteView, Usage, Verdict};
+use crate::operator::model::{AppSpec, Owner, STEP, SiteView, Usage, Verdict};
 use crate::site::driver::view::{key_of, owner_of_key, short_name, spec_of};
 use crate::site::hosts::{Running, has_volume, volume_ids};
 use crate::site::{Context, Site, services};
@@ -244,6 +244,9 @@ impl Site {
         let Some(app) = &process.app else {
             return Ok(());
         };
+        if app == STEP {
+            self.check_drained_step(cx, task_id)?;
+        }
         let owner = Owner::App(app.clone());
         let was_changed = (self.changed_at.get(&owner)).is_some_and(|at| now < *at + STOP_LAG);
         if was_changed {
