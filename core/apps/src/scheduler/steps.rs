@@ -37,6 +37,7 @@ impl Services {
         let steps = self.steps_to_run(changes, proposal);
         let mut missing = self.missing_dependencies(changes, &steps, proposal);
         missing.extend(behind.iter().cloned());
+        missing.extend(self.unchanged_stops(&steps, proposal));
         renewals.extend(missing.iter().map(|id| (id.clone(), Renewal::default())));
         let mut superseded = BTreeSet::new();
         for id in proposal

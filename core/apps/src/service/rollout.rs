@@ -4,7 +4,7 @@
 //! promotion.
 
 use super::held::is_new;
-use super::tasks::{Class, Condition};
+use super::tasks::Condition;
 use super::{Context, Service, Timer};
 use crate::api::{ActionKind, FailedDeployment, Outcome, Phase, RolloutView, Task};
 use crate::definition::{Definition, PathId, Rollout};
