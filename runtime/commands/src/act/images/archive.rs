@@ -341,7 +341,7 @@ impl Archive {
         let mut image = LocalImage::default();
         let mut describe = |kind: &str, digest: String, part: Part| {
             let kind = format!("application/vnd.oci.image.{kind}");
-            let descriptor = json!({ "mediaType": kind, "digest": digest, "size": part.bytes });
+            let descriptor = json!({ "digest": digest, "mediaType": kind, "size": part.bytes });
             image.blobs.insert(digest, part);
             descriptor
         };

@@ -106,7 +106,7 @@ mod tests {
             dockerfile: Some(directory.path().join("Dockerfile").display().to_string()),
             ..Build::default()
         };
-        let digest = |build: &Build| super::digest(build, &[]);
+        let digest = |build: &Build| digest(build, &[]);
         assert_eq!(digest(&build), None);
         write("Dockerfile", "FROM a");
         write(".dockerignore", "notes\r\n");
