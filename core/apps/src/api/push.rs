@@ -4,10 +4,12 @@
 //! deploy `/shop/web`, and definitions call it `tepui.internal/shop/web`.
 
 use super::{Blob, ImageId};
+use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
+use tepui_core::access::CLUSTER_REGISTRY;
 use tepui_core::time::Wall;
 use tepui_workload::Agent;
 
@@ -112,6 +114,34 @@ pub struct PushedManifest {
     pub blobs: Vec<Blob>,
     /// The manifests that an index names. Each was pushed before.
     pub children: Vec<Blob>,
+}
+
+impl Reference {
+    /// The name for definitions, such as `tepui.internal/shop/web:v7`.
+    #[must_use]
+    pub fn name_in(&self, repository: &str) -> String {
+        match self {
+            Reference::Tag(tag) => format!("{CLUSTER_REGISTRY}/{repository}:{tag}"),
+            Reference::Digest(digest) => format!("{CLUSTER_REGISTRY}/{repository}@{digest}"),
+        }
+    }
+}
+
+impl ImageChange {
+    /// The sentence about the finished change. `None` for the steps that prepare a push.
+    #[must_use]
+    pub fn done(&self) -> Option<String> {
+        match &self.action {
+            ImageAction::RecordBlob { .. } | ImageAction::MountBlob { .. } => None,
+            ImageAction::PushManifest(pushed) => {
+                let name = Reference::Tag(pushed.tag.clone()?).name_in(&self.repository);
+                Some(format!("Pushed {name}@{}.", pushed.manifest.digest))
+            }
+            ImageAction::Remove(reference) => {
+                Some(format!("Removed {}.", reference.name_in(&self.repository)))
+            }
+        }
+    }
 }
 
 /// Where an upload can go.

@@ -7,6 +7,7 @@ use crate::api::ImageId;
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::cell::LazyCell;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::ids::AgentId;
@@ -187,7 +188,8 @@ impl Images {
             return None;
         }
         let domains = Vec::from_iter(all.filter(counts).map(|one| &one.host.agent.domain));
-        let of_team = self.hosts_of_team(&record.team);
+        // In a small cluster, every image lacks hosts, and there is nothing to choose from.
+        let of_team = LazyCell::new(|| self.hosts_of_team(&record.team));
         let bytes = record.bytes();
         let is_suitable = |agent: &&Arc<Agent>| {
             let name = agent.hostname.as_str();
@@ -202,6 +204,7 @@ impl Images {
         let best = suitable.min_by_key(|agent| {
             (
                 !lost.contains(agent.hostname.as_str()),
+                !self.is_known_alive(agent, pool),
                 self.lacks_room(&agent.id, bytes),
                 agent.is_remote,
                 domains.contains(&&agent.domain),
@@ -231,6 +234,14 @@ impl Images {
         agents.map(|agent| &agent.id).collect()
     }
 
+    /// The pool also lists the agents of stored tasks, which are gone after a total loss.
+    fn is_known_alive(&self, agent: &Arc<Agent>, pool: &Pool) -> bool {
+        let host = self.hosts.get(&agent.id);
+        host.is_some_and(|host| host.free_bytes.is_some())
+            || pool.has_had_offer(&agent.id)
+            || self.listed.contains(agent)
+    }
+
     fn lacks_room(&self, agent_id: &AgentId, bytes: u64) -> bool {
         let free = self.hosts.get(agent_id).and_then(|host| host.free_bytes);
         free.is_some_and(|free| free < bytes.saturating_add(SPARE_BYTES))
@@ -246,6 +257,7 @@ impl Images {
             let rank = (
                 self.contact(&agent.id),
                 host.is_some_and(|host| host.silent_since.is_some()),
+                !self.is_known_alive(agent, pool),
                 team.is_some() && self.lacks_room(&agent.id, 0),
                 agent.is_remote,
                 of_team.as_ref().is_some_and(|own| !own.contains(&agent.id)),

@@ -381,6 +381,12 @@ impl Pool {
         self.agents.get(agent_id)
     }
 
+    /// Whether an earlier step has had an offer from this agent, which is still listed.
+    #[must_use]
+    pub fn has_had_offer(&self, agent_id: &AgentId) -> bool {
+        self.agents.last(agent_id).is_some()
+    }
+
     /// The agents that the last event has added, or whose attributes it has changed.
     #[must_use]
     pub fn new_agents(&self) -> &[Arc<Agent>] {

@@ -12,8 +12,9 @@ use super::protocol::{PREFIX, Question};
 use super::{Call, Reply};
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
-pub use tepui_apps::Blob;
-use tepui_core::access::CLUSTER_REGISTRY;
+pub use tepui_apps::{
+    Blob, ImageAction, ImageCause, ImageChange, ImageRefusal, PushedManifest, Reference,
+};
 
 /// The name of the route that applies an [`ImageChange`].
 pub const CHANGE: &str = "image-change";
@@ -26,40 +27,6 @@ pub const REFERENCES_MAX: usize = 256;
 
 /// The answer to a request about images.
 pub type ImageResult<T> = Result<T, ImageRefusal>;
-
-/// Why the scheduler refuses a request about images.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ImageRefusal {
-    pub cause: ImageCause,
-    /// What failed, why, and what to do.
-    pub message: String,
-}
-
-/// The kinds of [`ImageRefusal`]. Each has an error code in the OCI API.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ImageCause {
-    /// The caller may not deploy the repository's path. This is checked first, so that nobody
-    /// learns what another team has.
-    Denied,
-    /// The repository's name cannot be the id of an app.
-    InvalidName,
-    /// The repository has no image.
-    UnknownRepository,
-    /// The repository has no such blob.
-    UnknownBlob,
-    /// The repository has no such tag or manifest.
-    UnknownManifest,
-    /// A manifest names a blob or a child manifest that the repository does not have.
-    MissingReference,
-    /// A manifest gives a blob another size than it has, or is otherwise invalid.
-    InvalidManifest,
-    /// The team's space is used up, or a bound on the number of images, tags or blobs is reached.
-    Full,
-    /// A release or an app uses the image, so it cannot be removed.
-    InUse,
-    /// No agent can keep images now, or none that has the blob is connected.
-    Unavailable,
-}
 
 /// An agent that keeps images.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -110,24 +77,6 @@ impl Question for FindBlob {
 pub struct FoundBlob {
     pub blob: Blob,
     pub sources: Vec<ImageHost>,
-}
-
-/// Selects a manifest within a repository.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Reference {
-    Tag(String),
-    Digest(String),
-}
-
-impl Reference {
-    /// The name for definitions, such as `tepui.internal/shop/web:v7`.
-    #[must_use]
-    pub fn name_in(&self, repository: &str) -> String {
-        match self {
-            Reference::Tag(tag) => format!("{CLUSTER_REGISTRY}/{repository}:{tag}"),
-            Reference::Digest(digest) => format!("{CLUSTER_REGISTRY}/{repository}@{digest}"),
-        }
-    }
 }
 
 /// Asks for a manifest or an index.
@@ -227,60 +176,6 @@ pub struct Image {
     pub backed_up: Option<bool>,
     /// The apps, jobs and releases that use it, as far as the caller may see them.
     pub used_by: Vec<String>,
-}
-
-/// A change to one repository. Repeating it has no second effect.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ImageChange {
-    pub repository: String,
-    pub action: ImageAction,
-}
-
-/// What an [`ImageChange`] does.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ImageAction {
-    /// An agent has received this blob, and has verified its digest.
-    RecordBlob { blob: Blob, agent_id: String },
-    /// Adds a blob of the repository `from`, which the caller must be allowed to access too.
-    /// Without `from`, any repository that the caller may access will do.
-    MountBlob {
-        digest: String,
-        from: Option<String>,
-    },
-    /// Adds an image. The master sends this without a tag first, waits for [`ShowCopies`], and
-    /// repeats it with the tag. So a tag never names an image that has too few copies.
-    PushManifest(PushedManifest),
-    /// Removes a tag, or an image with all its tags.
-    Remove(Reference),
-}
-
-/// A manifest or an index, which the master has parsed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PushedManifest {
-    /// Its own bytes, which [`ImageAction::RecordBlob`] has recorded.
-    pub manifest: Blob,
-    pub tag: Option<String>,
-    /// The configuration and the layers. Empty for an index.
-    pub blobs: Vec<Blob>,
-    /// The manifests that an index names. Each was pushed before.
-    pub children: Vec<Blob>,
-}
-
-impl ImageChange {
-    /// The sentence about the finished change. `None` for the steps that prepare a push.
-    #[must_use]
-    pub fn done(&self) -> Option<String> {
-        match &self.action {
-            ImageAction::RecordBlob { .. } | ImageAction::MountBlob { .. } => None,
-            ImageAction::PushManifest(pushed) => {
-                let name = Reference::Tag(pushed.tag.clone()?).name_in(&self.repository);
-                Some(format!("Pushed {name}@{}.", pushed.manifest.digest))
-            }
-            ImageAction::Remove(reference) => {
-                Some(format!("Removed {}.", reference.name_in(&self.repository)))
-            }
-        }
-    }
 }
 
 impl Call {

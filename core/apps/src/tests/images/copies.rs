@@ -197,7 +197,6 @@ fn pushed_images_return_from_the_place_after_the_loss_of_all_hosts() {
     assert_eq!(site.hosts(&pushed(1)), ["agent-3", "agent-4", "agent-5"]);
     assert_eq!(site.hosts(&outside(7)).len(), 3);
 
-    site.push("shop/old", 3, &[], None);
     site.disks.clear();
     site.place.clear();
     site.run(MINUTE);

@@ -141,12 +141,13 @@ pub async fn login(master: Option<&str>, name: &str) -> Result<Login, LoginError
 
 #[test]
 fn a_response_without_a_cause_is_no_verdict_about_an_image() {
-    let cause = |status: u16, body: &str| {
-        match decode::<u8>(StatusCode::from_u16(status).unwrap(), body.as_bytes()) {
-            Err(CallError::Failed(failure)) => Some(failure.cause),
-            Err(CallError::NoResponse(_)) => None,
-            Ok(_) => panic!("{body} was accepted"),
-        }
+    let cause = |status: u16, body: &str| match decode::<u8>(
+        StatusCode::from_u16(status).unwrap(),
+        body.as_bytes(),
+    ) {
+        Err(CallError::Failed(failure)) => Some(failure.cause),
+        Err(CallError::NoResponse(_)) => None,
+        Ok(_) => panic!("{body} was accepted"),
     };
     let unknown = r#"{"cause":"unknown","message":""}"#;
     assert_eq!(cause(404, unknown), Some(Cause::Unknown));

@@ -21,7 +21,9 @@ use tepui_apps::{
     CopyReport, IMAGE_PLACE_TIMEOUT, ImageCall, ImageId, ImagePlaceWork, ImageRequest, ImageWork,
     KeepResult, KeptImage, Output, Request, Services,
 };
-use tepui_process::http::images::{self as protocol, Cause, Details, ImageState, Keep, Kept, Login};
+use tepui_process::http::images::{
+    self as protocol, Cause, Details, ImageState, Keep, Kept, Login,
+};
 use tepui_process::http::images::{PlaceOrder, PlaceWork};
 use tepui_spawn::SpawnBoxed;
 use tepui_workload::Agent;
@@ -130,7 +132,11 @@ fn listed(image: &KeptImage, logins: &Logins<'_>) -> protocol::KeptImage {
     }
 }
 
-fn result_of(images: &[KeptImage], logins: &Logins<'_>, sent: Result<Kept, CallError>) -> KeepResult {
+fn result_of(
+    images: &[KeptImage],
+    logins: &Logins<'_>,
+    sent: Result<Kept, CallError>,
+) -> KeepResult {
     let (mut kept, otherwise) = match sent {
         Ok(kept) => (kept, ImageState::Missing),
         Err(CallError::NoResponse(_)) => return KeepResult::NoResponse,
@@ -207,7 +213,8 @@ impl Driver {
         // The scheduler would wait for hours for a lost result about the place.
         let is_rare = matches!(result, ImageRequest::PlaceDone { .. });
         let request = Request::Images(result);
-        while self.instance.ask(request.clone()).await.is_err() && is_rare && self.instance.leads() {
+        while self.instance.ask(request.clone()).await.is_err() && is_rare && self.instance.leads()
+        {
             sleep(Duration::from_secs(1)).await;
         }
     }
@@ -244,7 +251,13 @@ impl Driver {
         let failure = sent.as_ref().err().map(ToString::to_string);
         self.log(format!("keep images on {host}"), failure.as_deref());
         let result = result_of(images, &logins, sent);
-        if let (KeepResult::Kept { images: reports, .. }, None) = (&result, failure) {
+        if let (
+            KeepResult::Kept {
+                images: reports, ..
+            },
+            None,
+        ) = (&result, failure)
+        {
             for image in images.iter().filter(|image| image.fetch.is_some()) {
                 let work = || format!("copy {} to {host}", image.id.name());
                 match &reports[&image.id] {
@@ -260,7 +273,12 @@ impl Driver {
     async fn work_on_place(&self, agent: &Agent, work: &ImagePlaceWork) -> Result<(), String> {
         use tepui_restic::api::{ACCESS, IMAGES_REPOSITORY};
         let master = self.instance.status().master;
-        let access = call_master(master.as_deref(), ACCESS, &IMAGES_REPOSITORY, MASTER_TIMEOUT);
+        let access = call_master(
+            master.as_deref(),
+            ACCESS,
+            &IMAGES_REPOSITORY,
+            MASTER_TIMEOUT,
+        );
         let order = PlaceOrder {
             access: access.await.map_err(|error| error.why)?,
             work: match work.clone() {

@@ -1,7 +1,7 @@
 //! `/v2/operations`: the procedures that move, restore, import and convert volumes.
 //! Marathon has no such path.
 
-pub(super) pub mod agents;
+pub(super) mod agents;
 
 use super::call::{Answer, Call, existing, json};
 use super::rights::sees;
