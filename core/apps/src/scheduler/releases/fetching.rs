@@ -305,7 +305,7 @@ impl Services {
                     ids.push(id.clone());
                 }
                 Change::RestoreRelease(project, number) => {
-                    for release in self.releases.get(project, *number) {
+                    if let Some(release) = self.releases.get(project, *number) {
                         ids.extend(release.groups.iter().map(|group| group.id.clone()));
                         ids.extend(release.members.iter().map(|(id, _)| id.clone()));
                     }
