@@ -3,6 +3,7 @@
 mod case;
 mod comparison;
 mod compose;
+mod schedules;
 mod upgrade;
 
 use super::Host;

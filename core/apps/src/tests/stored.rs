@@ -31,7 +31,7 @@ fn the_schema_only_grows() {
     tracer.trace::<BTreeSet<String>>(keys::MISSING);
     tracer.trace::<(u64, BTreeSet<String>)>(keys::MOVES);
     routing::trace(&mut tracer);
-    crate::released_jobs::trace(&mut tracer);
+    released_jobs::trace(&mut tracer);
     crate::volumes::trace_backups(&mut tracer);
     crate::procedures::trace(&mut tracer);
     tracer.trace::<VolumeDirectory>(VolumeDirectory::KEY);

@@ -3,6 +3,7 @@
 use crate::project::BUILD_LABEL;
 use crate::remark::Remark;
 use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
 use tepui_core::time::Wall;
 
 /// The keys of an app that [`crate::sealing::take`] removes.
@@ -14,6 +15,9 @@ pub struct Jobs {
     /// The services as the apps of a group that is never deployed. In this form, they get their
     /// images and are sealed as the project's apps are.
     pub group: Value,
+    /// The jobs whose profiles are not active, by their names. If one of them exists, its remark
+    /// refuses the project, as for an app.
+    pub left_out: BTreeMap<String, Remark>,
     /// One for each of those apps.
     pub(crate) settings: Vec<JobSettings>,
 }

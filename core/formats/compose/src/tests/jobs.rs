@@ -152,3 +152,11 @@ fn what_a_job_cannot_have_is_refused_with_its_line() {
         assert!(refusal.contains(expected), "{refusal}");
     }
 }
+
+#[test]
+fn a_job_without_its_profile_is_named_for_the_check_of_running_jobs() {
+    let text = super::web("") + "  a: {image: a, profiles: [cron], x-tepui: {schedule: 0 3 * * *}}";
+    let jobs = read(&[("compose.yaml", &text)]).unwrap().jobs;
+    assert!(jobs.is_empty());
+    assert!(jobs.left_out["shop-a"].text.contains("--profile cron"));
+}

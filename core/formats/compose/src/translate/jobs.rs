@@ -44,6 +44,27 @@ fn lists(keys: &str, key: &str) -> bool {
     keys.split(' ').any(|one| one == key)
 }
 
+/// A team's permissions on jobs are usually `PROJECT-%`.
+fn name(id: &str, cx: &Context<'_>) -> String {
+    format!("{}-{id}", cx.model.id[1..].replace('/', "-"))
+}
+
+/// Records a service whose profile is not active. `flag` would activate it.
+pub(super) fn leave_out(id: &str, service: &Node, flag: &str, cx: &mut Context<'_>) {
+    if service
+        .get("x-tepui")
+        .and_then(|keys| keys.get("schedule"))
+        .is_some()
+    {
+        let name = name(id, cx);
+        let refusal = service.remark(format!(
+            "is deployed, but its profile is not active. To keep it, add `{flag}`. To remove it, \
+             run `tepui destroy --job {name}` first"
+        ));
+        cx.left_out_jobs.insert(name, refusal);
+    }
+}
+
 /// The draft of the service that runs once, whatever its profiles are.
 pub(super) fn only(once: &Once, cx: &Context<'_>) -> Result<Draft, Remark> {
     let services = cx.model.root.entries_of("services")?;
@@ -88,9 +109,7 @@ pub(super) fn prepare(drafts: &mut [Draft], cx: &mut Context<'_>) {
             ignored.extend(take_ignored(deploy, &IGNORED_OF_DEPLOY));
         }
         let natives = take_natives(&mut draft.node);
-        let project = cx.model.id[1..].replace('/', "-");
-        // A team's permissions on jobs are usually `PROJECT-%`.
-        let mut keys = Map::from_iter([("name".into(), json!(format!("{project}-{}", draft.id)))]);
+        let mut keys = Map::from_iter([("name".into(), json!(name(&draft.id, cx)))]);
         if is_once {
             // As with `docker compose run`, the keys of a server or a schedule do not apply.
             keys.insert("manual".into(), json!(true));
@@ -187,7 +206,11 @@ pub(super) fn finish(drafts: &mut [Draft], cx: &mut Context<'_>) -> Jobs {
         settings.extend(draft.job.take());
     }
     let group = json!({ "id": cx.model.id, "apps": apps });
-    let jobs = Jobs { group, settings };
+    let jobs = Jobs {
+        group,
+        left_out: std::mem::take(&mut cx.left_out_jobs),
+        settings,
+    };
     if cx.refusals.is_empty() {
         cx.check(jobs.definitions());
     }

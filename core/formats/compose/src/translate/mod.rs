@@ -93,6 +93,7 @@ struct Context<'a> {
     notes: Vec<Remark>,
     changes: Vec<Remark>,
     refusals: Vec<Remark>,
+    left_out_jobs: BTreeMap<String, Remark>,
 }
 
 impl Context<'_> {
@@ -146,6 +147,7 @@ pub(crate) fn translate(
         files: model.files.clone(),
         notes: model.notes.clone(),
         refusals: Vec::new(),
+        left_out_jobs: BTreeMap::new(),
     };
     let checked = keys::of_project(cx);
     cx.check(checked);
@@ -309,6 +311,7 @@ fn drafts(cx: &mut Context<'_>) -> Result<Vec<Draft>, Remark> {
                  it, run `tepui destroy {id}` first"
             )));
         } else {
+            jobs::leave_out(&names::app_name(name), node, &flag, cx);
             cx.note(node, format!("is left out. To run it, add `{flag}`"));
         }
     }

@@ -3,6 +3,8 @@
 use super::*;
 use crate::api::status::{State, UsedIds};
 use crate::scheduler::leftovers::Unwanted;
+use crate::scheduler::releases::JobOwner;
+use tepui_core::message::handover::Adoption;
 use tepui_core::wire;
 use tepui_schema::Tracer;
 
@@ -17,8 +19,8 @@ fn the_schema_only_grows() {
     tracer.trace::<(u64, DefaultSize)>("settings");
     tracer.trace::<tepui_workload::Conventions>("earlier-conventions");
     tracer.trace::<tepui_workload::RequestResult<Done>>("request:");
-    tracer.trace::<crate::scheduler::releases::JobOwner>("owner/");
-    tracer.trace::<tepui_core::message::handover::Adoption>("adoption/");
+    tracer.trace::<JobOwner>("owner/");
+    tracer.trace::<Adoption>("adoption/");
     let schema = tracer.schema(Some(wire::VERSION));
     schema.pin(env!("CARGO_MANIFEST_DIR"));
 }

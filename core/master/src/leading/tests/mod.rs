@@ -10,6 +10,7 @@ mod claims;
 mod draining;
 mod duplicates;
 mod frameworks;
+mod handovers;
 mod harness;
 mod identity;
 mod kills;

@@ -40,7 +40,8 @@ const OF_COMMANDS: [&str; 9] = [
 
 /// Flags of `tepui run`.
 #[derive(Clone, Debug, Default, Args)]
-#[command(group(ArgGroup::new("what").required(true).multiple(true).args(["file", "job", "words"])))]
+#[command(group(ArgGroup::new("what").required(true).multiple(true)
+    .args(["file", "job", "words"])))]
 pub struct Flags {
     /// A Compose file or its directory, a JSON or YAML file that defines apps, pods, groups or
     /// jobs, or - for standard input. Definitions are deployed in order, and replace existing ones.

@@ -2,5 +2,6 @@
 
 mod bench;
 mod drains;
+mod handovers;
 mod mounts;
 mod others;

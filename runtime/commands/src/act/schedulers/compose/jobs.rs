@@ -9,6 +9,7 @@ use crate::session::Session;
 use crate::show::schedulers::Scheduler;
 use serde_json::{Value, json};
 use tepui_api::change::{Change, Planned};
+use tepui_api::error::ErrorCode;
 use tepui_api::routes::change::ChangeOptions;
 use tepui_api::schedulers::JobDetail;
 use tepui_compose::{BUILD_LABEL, Deployed, Project, Scope};
@@ -62,6 +63,7 @@ pub(super) fn check(
     project: &Project,
     flags: &Flags,
 ) -> Result<(), Failure> {
+    refuse_forgotten_profile(session, project, flags)?;
     if project.jobs.is_empty() {
         return Ok(());
     }
@@ -92,6 +94,24 @@ pub(super) fn check(
         }
         for line in lines {
             session.hint(format_args!("{}", session.shown(&line)));
+        }
+    }
+    Ok(())
+}
+
+/// Flags are not stored, so a run that lacks `--profile` would delete the profile's jobs.
+fn refuse_forgotten_profile(
+    session: &mut Session<'_, '_>,
+    project: &Project,
+    flags: &Flags,
+) -> Result<(), Failure> {
+    for (name, remark) in &project.jobs.left_out {
+        match session.get(&scheduler(flags).path("jobs", name)) {
+            Ok(_) => return Err(refusal(std::slice::from_ref(remark))),
+            Err(failure) => match failure.cause {
+                Some(ErrorCode::NotFound | ErrorCode::NoScheduler | ErrorCode::Forbidden) => {}
+                _ => return Err(failure),
+            },
         }
     }
     Ok(())

@@ -7,8 +7,9 @@ use super::{check_remarks, deployed, jobs, running, set_placeholder, sources};
 use crate::failure::{Failure, code};
 use crate::session::Session;
 use serde_json::json;
+use std::collections::BTreeMap;
 use tepui_compose::{BUILD_LABEL, Build, Deployed, Loaded, Project, Scope};
-use tepui_core::access::one_off;
+use tepui_core::access::{ImageName, one_off};
 
 pub(super) fn run(
     session: &mut Session<'_, '_>,
@@ -49,11 +50,8 @@ fn provide_image(
     deployed: &Deployed,
     flags: &Flags,
 ) -> Result<(), Failure> {
-    let mut apps = deployed.apps.values();
     if !flags.compose.build
-        && let Some(digest) = sources::digest(build)
-        && let Some(app) = apps.find(|app| app["labels"][BUILD_LABEL] == *digest)
-        && let Some(image) = app["container"]["docker"]["image"].as_str()
+        && let Some(image) = running_image(build, deployed)
     {
         project.set_image(build, image, None);
     } else if flags.common.consent.dry_run {
@@ -63,4 +61,21 @@ fn provide_image(
         project.set_image(build, &builder.build_and_push(session, build)?, None);
     }
     Ok(())
+}
+
+fn running_image<'a>(build: &Build, deployed: &'a Deployed) -> Option<&'a str> {
+    // The digest of the sources includes the repository, which is named after a service.
+    let mut digests = BTreeMap::new();
+    deployed.apps.values().find_map(|app| {
+        let built_from = app["labels"][BUILD_LABEL].as_str()?;
+        let image = app["container"]["docker"]["image"].as_str()?;
+        let repository = ImageName::of(image).repository;
+        let digest = digests.entry(repository).or_insert_with(|| {
+            sources::digest(&Build {
+                repository: repository.into(),
+                ..build.clone()
+            })
+        });
+        (digest.as_deref() == Some(built_from)).then_some(image)
+    })
 }
