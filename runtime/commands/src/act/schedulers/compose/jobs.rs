@@ -109,7 +109,9 @@ fn refuse_forgotten_profile(
         match session.get(&scheduler(flags).path("jobs", name)) {
             Ok(_) => return Err(refusal(std::slice::from_ref(remark))),
             Err(failure) => match failure.cause {
-                Some(ErrorCode::NotFound | ErrorCode::NoScheduler | ErrorCode::Forbidden) => {}
+                Some(
+                    ErrorCode::NotFound | ErrorCode::NoScheduler | ErrorCode::PermissionDenied,
+                ) => {}
                 _ => return Err(failure),
             },
         }
