@@ -14,7 +14,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use claims::{add_claims, groups};
-use tepui_apps::{Config, PathId, Services, export};
+use tepui_apps::{Config, LocatedImage, PathId, Services, export};
 use tepui_core::access::{Action, Object, Secret, SharedMap};
 use tepui_core::ids::{AgentId, FrameworkId};
 use tepui_core::model::OperatorState;
@@ -36,6 +36,16 @@ use tepui_export::{
 use tepui_jobs::{Activity, DefaultSize, Jobs};
 use tepui_workload::SecretVersions;
 use waiting::{add_waiting_framework, add_waiting_moves};
+
+/// Finds the image of a task in an app scheduler's record. See [`export::locate_image`].
+#[must_use]
+pub fn locate_image(
+    record: &SchedulerRecord,
+    name: &str,
+    login: Option<&str>,
+) -> Option<LocatedImage> {
+    export::locate_image(&entries_of(record.entries()), name, login)
+}
 
 /// The input for an export. It shares its values with the master, so it is cheap to take, and the
 /// rest of the work can run on another thread.
