@@ -68,6 +68,8 @@ impl Drop for Fetch {
 #[derive(Default)]
 struct List {
     record: ListRecord,
+    /// Whether the last write of `record` has failed.
+    is_unsaved: bool,
     /// The term and the serial of the latest request, and its time.
     latest: Option<((u64, u64), Instant)>,
     fetches: BTreeMap<String, Fetch>,
@@ -198,11 +200,13 @@ impl Keeper {
         }
         list.fetches
             .retain(|key, _| record.images.contains_key(key));
-        if record != list.record {
+        if record != list.record || list.is_unsaved {
             let written = self.records.write(&request.scheduler, &record);
-            written.map_err(Error::storage("store the list of images"))?;
+            // Apply the list in any case, because a shorter one may be what frees a full disk.
+            list.is_unsaved = written.is_err();
             list.record = record;
             protect(&self.agent.store, &lists);
+            written.map_err(Error::storage("store the list of images"))?;
         }
         let kept = Kept {
             images: states,

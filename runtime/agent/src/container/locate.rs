@@ -40,9 +40,9 @@ pub(super) async fn pull(
         path += &format!("&login={}", encoded(login));
     }
     let located = match is_pushed {
-        true => ask_patiently(masters, &path)
-            .await
-            .map_err(|why| format!("cannot ask the leading master for the image {name}: {why}"))?,
+        true => ask_repeatedly(masters, &path).await.map_err(|why| {
+            format!("cannot query the leading master for the image {name}: {why}")
+        })?,
         false => match timeout(WAIT, ask(masters, &path)).await {
             Ok(Ok(located)) => located,
             _ => Located::default(),
@@ -62,7 +62,7 @@ pub(super) async fn pull(
     }
 }
 
-async fn ask_patiently(masters: &Masters, path: &str) -> Result<Located, String> {
+async fn ask_repeatedly(masters: &Masters, path: &str) -> Result<Located, String> {
     let mut why = String::from("it does not respond");
     let asking = async {
         loop {

@@ -227,8 +227,8 @@ async fn receive(mut upload: Appender, mut body: Body) -> Result<u64, Failure> {
     }
 }
 
-fn digests(texts: &[String]) -> Result<Vec<Digest>, Failure> {
-    texts.iter().map(|text| Ok(text.parse()?)).collect()
+fn digests(written: &[String]) -> Result<Vec<Digest>, Failure> {
+    written.iter().map(|text| Ok(text.parse()?)).collect()
 }
 
 fn work_on(restic: &Restic<'_>, images: &Images, work: &PlaceWork) -> Result<(), Failure> {

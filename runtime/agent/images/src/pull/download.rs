@@ -1,7 +1,7 @@
 //! Downloads a blob. Interrupted downloads are resumed, even after an agent restart.
 
 use super::layers::{LayerLock, Reporter};
-use super::peers::Patience;
+use super::peers::Wait;
 use super::resolve::Blob;
 use super::sources::{Failures, Sources, Way};
 use crate::digest::{Digest, Hasher};
@@ -117,7 +117,7 @@ pub(super) async fn download(
     let mut failures = Failures::default();
     for way in sources.ways() {
         let downloaded = match way {
-            Way::Peers(patience) => from_peers(sources, *patience, blob, lock, reporter).await,
+            Way::Peers(wait) => from_peers(sources, *wait, blob, lock, reporter).await,
             Way::Origin => from_origin(sources, blob, lock, reporter).await,
         };
         match downloaded {
@@ -139,22 +139,28 @@ async fn open(sources: &Sources, blob: &Blob, lock: &LayerLock) -> Result<Partia
 
 async fn from_peers(
     sources: &Sources,
-    patience: Patience,
+    wait: Wait,
     blob: &Blob,
     lock: &LayerLock,
     reporter: &Reporter,
 ) -> Result<File, Error> {
     let mut failed = Vec::new();
+    let mut cuts = 0;
     loop {
         let mut partial = open(sources, blob, lock).await?;
         let start = partial.length;
         if start < blob.size || start == 0 {
             let peers = &sources.peers;
-            let request = peers.request(&blob.digest, start, patience, &mut failed);
+            let request = peers.request(&blob.digest, start, wait, &mut failed);
             let (address, response) = request.await?;
             let failure;
             (partial, failure) = transfer(response, blob, partial, reporter).await?;
             if let Some(failure) = failure {
+                cuts += 1;
+                // A busy agent may stall for a moment, and it may be the only source.
+                if wait == Wait::Long && cuts < ATTEMPTS && partial.length > start {
+                    continue;
+                }
                 let why = match failure.error {
                     Error::Registry { reason, .. } => reason,
                     other => other.to_string(),

@@ -23,7 +23,7 @@ const STALL: Duration = Duration::from_secs(3);
 
 /// How long to wait for any agent to respond.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Patience {
+pub(super) enum Wait {
     /// The image's registry may be faster.
     Short,
     /// There is no other source.
@@ -73,19 +73,19 @@ impl Peers {
         &self,
         digest: &Digest,
         start: u64,
-        patience: Patience,
+        wait: Wait,
         failed: &mut Vec<(String, String)>,
     ) -> Result<(String, Response), Error> {
         let mut waiting = self.addresses.lock().clone();
         waiting.retain(|address| failed.iter().all(|(other, _)| other != address));
-        let wait = match patience {
-            Patience::Short if self.is_silent.load(Ordering::Relaxed) => {
+        let timeout = match wait {
+            Wait::Short if self.is_silent.load(Ordering::Relaxed) => {
                 return Err(self.lacking(digest, "they do not respond"));
             }
-            Patience::Short => Duration::from_secs(1),
-            Patience::Long => Duration::from_secs(10),
+            Wait::Short => Duration::from_secs(1),
+            Wait::Long => Duration::from_secs(10),
         };
-        let deadline = Instant::now() + wait;
+        let deadline = Instant::now() + timeout;
         let mut waiting = waiting.into_iter();
         let mut running = JoinSet::new();
         loop {

@@ -1,6 +1,6 @@
 //! Where one pull gets its blobs: from this agent's store, other agents, or the image's registry.
 
-use super::peers::{Patience, Peers};
+use super::peers::{Peers, Wait};
 use crate::credentials::Credentials;
 use crate::digest::Digest;
 use crate::error::Error;
@@ -16,7 +16,7 @@ use tokio::sync::OnceCell;
 /// A source of blobs that the store lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Way {
-    Peers(Patience),
+    Peers(Wait),
     Origin,
 }
 
@@ -92,13 +92,13 @@ impl Sources {
 
     /// The sources to try, in order. There is at least one.
     pub(super) fn ways(&self) -> &'static [Way] {
-        const LAST: Way = Way::Peers(Patience::Long);
+        const LAST: Way = Way::Peers(Wait::Long);
         if self.reference.is_pushed() || !self.may_use_origin {
             &[LAST]
         } else if self.peers.is_empty() {
             &[Way::Origin]
         } else {
-            &[Way::Peers(Patience::Short), Way::Origin, LAST]
+            &[Way::Peers(Wait::Short), Way::Origin, LAST]
         }
     }
 
@@ -137,7 +137,7 @@ impl Sources {
         let mut failures = Failures::default();
         for way in self.ways() {
             let fetched = match way {
-                Way::Peers(patience) => self.document_of_peers(digest, *patience).await,
+                Way::Peers(wait) => self.document_of_peers(digest, *wait).await,
                 Way::Origin => self.document_of_origin(digest, kind).await,
             };
             match fetched {
@@ -148,7 +148,7 @@ impl Sources {
         Err(failures.into_error())
     }
 
-    async fn document_of_peers(&self, digest: Digest, wait: Patience) -> Result<Vec<u8>, Error> {
+    async fn document_of_peers(&self, digest: Digest, wait: Wait) -> Result<Vec<u8>, Error> {
         let mut failed = Vec::new();
         loop {
             let (address, mut response) = self.peers.request(&digest, 0, wait, &mut failed).await?;
