@@ -22,9 +22,9 @@ const RESTORES_MAX: u32 = 2;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Readiness {
     Ready,
-    /// Holds the progress, which starts with the image's repository.
+    /// Holds the progress.
     Waiting(String),
-    /// Holds the cause, with the image's repository and the host.
+    /// Holds the cause, with the host.
     Failed(String),
 }
 
@@ -63,9 +63,8 @@ impl Images {
 
     /// Whether a release can use an image whose apps run on `agents`.
     pub fn readiness(&self, id: &ImageId, agents: &[Arc<Agent>]) -> Readiness {
-        let name = &id.repository;
         let Some(image) = self.images.get(&id.canonical()) else {
-            return Readiness::Failed(format!("{name}: the cluster has no image {}", id.digest));
+            return Readiness::Failed(format!("the cluster has no image {}", id.digest));
         };
         let record = &image.record;
         let copies = self.copies_of(image);
@@ -82,7 +81,7 @@ impl Images {
         let is_in_place = self.place.place.is_some() && record.saved_in.is_some();
         let is_lost = copies.hosts.is_empty() && up.clone().any(|one| one.copy.failures > 0);
         if is_lost && is_in_place && image.in_place.failures < RESTORES_MAX {
-            return Readiness::Waiting(format!("{name}: restoring it from the place for backups"));
+            return Readiness::Waiting("restoring it from the place for backups".into());
         }
         let others = up.filter(|one| one.copy.presence != Presence::Present);
         let others = Vec::from_iter(others.filter(|_| lacks_copies));
@@ -92,15 +91,15 @@ impl Images {
         if let Some(failed) = awaited.iter().copied().find(has_failed).or(last) {
             let of_place = image.in_place.failure.clone().filter(|_| is_lost);
             let why = of_place.or(failure_of(failed)).unwrap_or_default();
-            return Readiness::Failed(format!("{name}: {why}"));
+            return Readiness::Failed(why);
         }
         awaited.extend(others);
         let next = awaited.iter().min_by_key(|one| one.copy.progress.is_none());
         Readiness::Waiting(match next {
-            None => format!("{name}: waiting for a host that can keep images"),
+            None => "waiting for a host that can keep images".into(),
             Some(one) => match &one.copy.progress {
-                Some(progress) => format!("{name} on {}: {progress}", one.host.agent.hostname),
-                None => format!("{name}: waiting for {}", one.host.agent.hostname),
+                Some(progress) => format!("{progress} on {}", one.host.agent.hostname),
+                None => format!("waiting for {}", one.host.agent.hostname),
             },
         })
     }

@@ -114,7 +114,7 @@ fn a_full_disk_fails_only_a_release_that_needs_the_host() {
     let (id, agents) = (outside(1), [site.agent(0)]);
     site.release(&id, &agents);
     site.run(5 * SECOND);
-    let why = "postgres: agent-0 cannot fetch it: the disk is full";
+    let why = "agent-0 cannot fetch it: the disk is full";
     assert_eq!(site.readiness(&id, &agents), Readiness::Failed(why.into()));
     assert_eq!(site.readiness(&id, &[]), Readiness::Ready);
     assert_eq!(site.hosts(&id).len(), 3);
