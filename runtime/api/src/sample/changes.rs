@@ -67,6 +67,7 @@ fn outcome(order: &Order, plan: words::Plan) -> Outcome {
     let started = deployment.map(|id| Started {
         deployment: id.into(),
         version: VERSION.into(),
+        release: None,
     });
     Outcome::Applied(Box::new(words::done(order, &plan, started.as_ref())))
 }
