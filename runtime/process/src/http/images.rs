@@ -134,10 +134,11 @@ impl fmt::Debug for Login {
 pub struct Resolve {
     /// The name as a definition has it.
     pub name: String,
-    /// Set if the digest is already decided. The caller then vouches for the permission to use
-    /// the image, so the registry is asked only for documents that no agent has.
+    /// Set if the digest is already decided.
     pub digest: Option<String>,
-    /// With `digest`: the `host:port` of agents that have copies.
+    /// With `digest`: the `host:port` of agents that have copies. Unless it is empty, the caller
+    /// vouches that a registry has already accepted this image's login, so the registry is asked
+    /// only for documents that no agent has.
     pub sources: Vec<String>,
     /// Replaces the agent's own logins.
     pub credentials: Option<Login>,

@@ -179,8 +179,14 @@ async fn a_digest_gives_no_access_to_a_private_image() {
     assert!(is_usable("shop/login") && !is_usable("bank/login"));
     let error = pull(&images, &name).await.unwrap_err();
     assert!(matches!(error, Error::Denied { .. }), "{error}");
-    let resolved = images.resolve(&reference, &Resolve::default()).await;
+    let mut asked = Resolve {
+        digest: Some(digest.to_string()),
+        ..Resolve::default()
+    };
+    let resolved = images.resolve(&reference, &asked).await;
     assert_eq!(resolved.unwrap_err().cause, Cause::Denied);
+    asked.sources.push(holder.address.clone());
+    images.resolve(&reference, &asked).await.unwrap();
     let state = settle(&images, list(&name, None, details(&[]))).await;
     assert!(matches!(state, ImageState::Failed(it) if it.cause == Cause::Denied));
 
