@@ -76,6 +76,9 @@ fn agents_copy_images_from_each_other_and_from_the_place_for_backups() {
     let failed = framework.until("unknown", "TASK_FAILED").to_string();
     assert!(failed.contains("`tepui images`"), "{failed}");
 
+    // The refusal arrives although it precedes the end of the body.
+    let limited = "/images/uploads/b?offset=0&limit=3";
+    send(source.agent(), "PATCH", limited, &vec![0; 8 << 20]).expect(413);
     let upload = "/images/uploads/a";
     let append = format!("{upload}?offset=0&limit=3");
     send(source.agent(), "PATCH", &append, b"abc").expect(200);

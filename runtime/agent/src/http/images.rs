@@ -23,6 +23,7 @@ use tepui_http::excerpt;
 use tepui_http::server::Routes;
 use tepui_images::{Appender, Digest, Images};
 use tepui_process::access::{Caller, Need};
+use tepui_process::http::body::discard;
 use tepui_process::http::download;
 use tepui_process::http::images::{
     Append, BLOBS, Cause, Failure, KEPT, Keep, PLACE, PlaceOrder, PlaceWork, RESOLVE, Resolve,
@@ -176,7 +177,7 @@ async fn upload(
     method: Method,
     caller: Caller,
     asked: Parameters,
-    body: Body,
+    mut body: Body,
 ) -> Answered {
     let uploads = admit(&agent, &caller)?.uploads();
     let bytes = async {
@@ -186,18 +187,22 @@ async fn upload(
                     offset: parameter(&asked, "offset")?,
                     limit: parameter(&asked, "limit")?,
                 };
-                receive(uploads.append(&id, append).await?, body).await
+                receive(uploads.append(&id, append).await?, &mut body).await
             }
             Method::PUT => uploads.finish(&id, parameter(&asked, "digest")?).await,
             Method::DELETE => uploads.cancel(&id).await.map(|()| 0),
             _ => uploads.length(&id).await,
         }
     };
-    respond(bytes.await.map(|bytes| Uploaded { bytes }))
+    let bytes = bytes.await;
+    if bytes.is_err() {
+        discard(body);
+    }
+    respond(bytes.map(|bytes| Uploaded { bytes }))
 }
 
 /// Appends a body to an upload, and returns the upload's length.
-async fn receive(mut upload: Appender, mut body: Body) -> Result<u64, Failure> {
+async fn receive(mut upload: Appender, body: &mut Body) -> Result<u64, Failure> {
     let mut parts = Vec::new();
     let mut gathered = 0;
     let cut = loop {

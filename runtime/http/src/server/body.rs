@@ -65,6 +65,13 @@ pub async fn aside<T: Send + 'static>(
     working.await.map_err(|_| super::ending())
 }
 
+/// Reads and drops the rest of a refused request for two seconds, in the background. Closing a
+/// connection with unread bytes resets it, and the client would lose the refusal.
+pub fn discard(mut body: Body) {
+    let reading = async move { while let Some(Ok(_)) = body.frame().await {} };
+    tepui_spawn::spawn(tokio::time::timeout(Duration::from_secs(2), reading));
+}
+
 impl Bodies {
     /// Allows `bytes_max` bytes for one body, and `all_bytes_max` for all bodies at once.
     #[must_use]

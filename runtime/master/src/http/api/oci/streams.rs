@@ -5,7 +5,6 @@ use axum::body::{Body, Bytes, HttpBody};
 use axum::http::request::Parts;
 use axum::http::{Request, StatusCode};
 use axum::response::Response;
-use http_body_util::BodyExt;
 use hyper::body::{Frame, Incoming};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -15,6 +14,7 @@ use std::time::Duration;
 use tepui_api::oci::Code;
 use tepui_http::Link;
 use tepui_http::secure::Expect;
+use tepui_process::http::body::discard;
 use tepui_process::http::hangup::Hangup;
 use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 use tokio::time::{sleep, timeout};
@@ -31,9 +31,6 @@ pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 const STALL_BYTES: usize = 16 << 10;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// How long the rest of a refused request is read.
-const LINGER: Duration = Duration::from_secs(2);
 
 static REQUESTS: Semaphore = Semaphore::const_new(REQUESTS_MAX);
 
@@ -128,12 +125,9 @@ impl HttpBody for Metered {
 }
 
 impl Drop for Metered {
-    /// Closing a connection with unread bytes resets it, and the client would lose the refusal.
     fn drop(&mut self) {
         if self.is_arriving && tokio::runtime::Handle::try_current().is_ok() {
-            let mut body = std::mem::take(&mut self.body);
-            let discard = async move { while let Some(Ok(_)) = body.frame().await {} };
-            tepui_spawn::spawn(timeout(LINGER, discard));
+            discard(std::mem::take(&mut self.body));
         }
     }
 }
