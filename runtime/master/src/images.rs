@@ -7,7 +7,7 @@ use crate::secrets::stays_on_masters;
 use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
-use axum::response::{IntoResponse, Response};
+use axum::response::IntoResponse;
 use axum::routing::get;
 use serde_json::Value;
 use tepui_core::access::{Action, Launch, Object};
@@ -39,14 +39,10 @@ fn whole(uri: &Uri) -> &str {
     uri.path_and_query().map_or(uri.path(), |all| all.as_str())
 }
 
-fn name_in(asked: &Parameters) -> Result<String, Response> {
-    let name = asked.get("name").map(str::to_owned);
-    name.ok_or_else(|| text(StatusCode::BAD_REQUEST, "Add ?name=NAME."))
-}
-
 async fn locate(State(master): State<MasterHttp>, uri: Uri, asked: Parameters) -> Answered {
     master.elsewhere(whole(&uri)).map_or(Ok(()), Err)?;
-    let name = name_in(&asked)?;
+    let name = asked.get("name").map(str::to_owned);
+    let name = name.ok_or_else(|| text(StatusCode::BAD_REQUEST, "Add ?name=NAME."))?;
     let schedulers = master.node.inspect(|node| {
         node.leading()?;
         Some(node.registry().schedulers().clone())
@@ -97,7 +93,8 @@ async fn login(
     uri: Uri,
     asked: Parameters,
 ) -> Answered {
-    let name = name_in(&asked)?.trim_prefix('/').to_owned();
+    let name = asked.get("name").unwrap_or_default();
+    let name = name.trim_prefix('/').to_owned();
     let is_app_scheduler = match caller.node() {
         Some(Name::Instance { scheduler, .. }) => scheduler.starts_with(APPS_PREFIX),
         // A scheduler on a master's host may use that host's certificate.
