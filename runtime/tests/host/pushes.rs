@@ -164,7 +164,7 @@ fn own_client(site: &Site) {
     );
     site.says("$tepui images push shop/own:v2 --file oci.tar");
     site.fails(
-        "docker save shop-app | head -c 4000 | $tepui images push shop/own:v3 --file -",
+        "docker save shop-app | head -c 4096 | $tepui images push shop/own:v3 --file -",
         "cut off",
     );
     site.says("$tepui images remove shop/own:v2 --yes");
