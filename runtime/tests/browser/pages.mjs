@@ -73,6 +73,7 @@ async function addresses() {
     "apps/*": "/apps/store%2Fweb",
     log: "/log?app=/store/web",
     deployments: "/deployments",
+    releases: "/releases?project=/store",
     jobs: "/jobs",
     "jobs/*": "/jobs/export",
     calendar: "/calendar?from=2100-01-01",

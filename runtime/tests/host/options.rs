@@ -3,6 +3,7 @@
 mod case;
 mod comparison;
 mod compose;
+mod releases;
 mod schedules;
 mod upgrade;
 

@@ -2,6 +2,7 @@
 
 use super::{answer, edit};
 use crate::schedulers::definitions::ShowDefinition;
+use crate::schedulers::releases::ListReleases;
 use crate::schedulers::secrets::{ListSecretUses, SecretUses};
 use crate::schedulers::usage::{ShowUsage, ShowVolumeUsage};
 use crate::schedulers::volumes::Volumes;
@@ -29,6 +30,11 @@ pub(super) fn reply(call: &Call) -> Option<Reply> {
         .or_else(|| answer(call, |question: ShowNotices| notices(&question)))
         .or_else(|| answer(call, |question: ShowGroup| group(&question)))
         .or_else(|| answer(call, |question: ListDeployments| deployments(&question)))
+        .or_else(|| {
+            answer(call, |question: ListReleases| {
+                super::releases::list(&question)
+            })
+        })
         .or_else(|| answer(call, |question: ShowDefinition| definition_at(&question)))
         .or_else(|| answer(call, |_: ShowUsage| None))
         .or_else(|| answer(call, |_: ShowVolumeUsage| Some(Vec::new())))

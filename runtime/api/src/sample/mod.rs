@@ -11,6 +11,7 @@ mod others;
 mod protocol;
 mod queue;
 mod random;
+mod releases;
 mod schedulers;
 mod setup;
 mod tasks;

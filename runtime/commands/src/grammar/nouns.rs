@@ -101,6 +101,17 @@ pub const NOUNS: &[Noun] = &[
         ..PLAIN
     },
     Noun {
+        names: &["releases", "history"],
+        command: "releases",
+        verbs: [
+            Runs("releases"),
+            Runs("releases"),
+            Elsewhere("`tepui run FILE` makes a release."),
+            Elsewhere("`tepui rollback PROJECT` returns to an earlier release."),
+        ],
+        ..PLAIN
+    },
+    Noun {
         names: &["groups", "group", "projects", "project", "stacks", "stack"],
         command: "apps",
         verbs: [

@@ -1,12 +1,13 @@
 //! Which page of the manual explains a page of the web UI.
 
 /// Starts of paths below `/ui/`, each with a page of the manual. The first match counts.
-const PAGES: [(&str, &str); 28] = [
+const PAGES: [(&str, &str); 29] = [
     ("define/app", "reference/app-fields"),
     ("define/job", "reference/job-fields"),
     ("apps", "apps/deploy"),
     ("group", "apps/compose"),
     ("deployments", "apps/rolling-updates"),
+    ("releases", "apps/releases"),
     ("log", "apps/logs"),
     ("tasks/", "apps/logs"),
     ("jobs", "apps/jobs"),

@@ -11,7 +11,7 @@ use tepui_api::schedulers::{Call, ListApps, Reply, instant};
 use tepui_api::time::Moment;
 use tepui_api::{Answer, Given, Need, Response};
 
-const PAGES: [&str; 17] = [
+const PAGES: [&str; 18] = [
     "/ui/apps",
     "/ui/apps/shop%2Fsearch",
     "/ui/deployments",
@@ -29,6 +29,7 @@ const PAGES: [&str; 17] = [
     "/ui/apps/shop%2Fadmin",
     "/ui/change?do=destroy&app=/shop/db",
     "/ui/define/app?app=/shop/admin",
+    "/ui/releases?project=/shop",
 ];
 
 const REVERT: &str = "/ui/change?do=revert&app=/shop/web&version=2026-12-09T09:30:00.000Z";
@@ -101,6 +102,11 @@ fn pages_show_what_the_scheduler_reports() {
         ("/ui/apps/shop%2Fadmin", "Sleeping"),
         ("/ui/deployments", "do=pause&amp;app=%2Fshop%2Fsearch"),
         ("/ui/deployments", "step 1 of 2"),
+        (
+            PAGES[17],
+            "do=rollback-project&amp;project=%2Fshop&amp;to=1",
+        ),
+        (PAGES[17], "The step /shop/migrate has failed."),
         ("/ui/jobs", "2026-12-18T01:30:00Z"),
         ("/ui/jobs/report", "exit status 3"),
         ("/ui/calendar", "1 failed, 11 runs to come"),

@@ -309,6 +309,7 @@ pub fn list(context: &Context<'_>) -> Result<Response, Stop> {
             &["deployments"],
             &[],
         ),
+        links.button("Releases", Verb::ViewApps, &Object::All, &["releases"], &[]),
         links.button(
             "New app…",
             Verb::UpdateApps,
