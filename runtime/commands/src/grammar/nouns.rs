@@ -101,7 +101,7 @@ pub const NOUNS: &[Noun] = &[
         ..PLAIN
     },
     Noun {
-        names: &["releases", "history"],
+        names: &["releases"],
         command: "releases",
         verbs: [
             Runs("releases"),
