@@ -364,6 +364,12 @@ pub struct AppDetail {
     pub rollback_to: Option<String>,
     #[cfg_attr(test, schemars(with = "crate::openapi::Definition"))]
     pub definition: Value,
+    /// The digest that a release has fixed for each image name in the definition.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub digests: BTreeMap<String, String>,
+    /// The id of a deployment that will change the app once hosts have its images.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fetching: Option<String>,
     /// The app's volumes. Only filled in with `changes=true`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<Volume>,

@@ -18,7 +18,7 @@ mod notify;
 mod parameters;
 mod queries;
 mod queue;
-pub(crate) mod releases;
+mod releases;
 mod rights;
 mod route;
 #[cfg(test)]

@@ -228,7 +228,12 @@ pub fn rollback(session: &mut Session<'_, '_>, flags: &Rollback) -> Result<(), F
     let mut common = flags.data.added_to(&flags.of.common);
     let to = flags.earlier.as_ref().and_then(|text| text.parse().ok());
     let view: AppDetail = match session.view(&path) {
-        Ok(view) if to.is_none() => view,
+        Ok(view) if to.is_none() && flags.message.is_none() => view,
+        Ok(_) if to.is_none() && flags.earlier.is_some() => {
+            return Err(Failure::usage(
+                "--message needs a release, and not a version",
+            ));
+        }
         Err(failure) if failure.cause != Some(ErrorCode::NotFound) => return Err(failure),
         Err(failure) if to.is_none() && flags.earlier.is_some() => return Err(failure),
         _ => {
@@ -239,6 +244,10 @@ pub fn rollback(session: &mut Session<'_, '_>, flags: &Rollback) -> Result<(), F
     };
     if let Some(version) = flags.earlier.clone() {
         let change = Change::Revert { app, version };
+        return deploy(session, &change, &common, flags.of.deploying);
+    }
+    if let Some(deployment) = view.fetching {
+        let change = Change::Rollback { deployment };
         return deploy(session, &change, &common, flags.of.deploying);
     }
     let before = view.versions.iter().find(|one| **one < view.app.version);

@@ -57,7 +57,7 @@ fn provide_image(
     } else if flags.common.consent.dry_run {
         set_placeholder(project, build);
     } else {
-        let builder = Builder::find(flags.compose.builder.as_deref())?;
+        let mut builder = Builder::find(flags.compose.builder.as_deref(), &project.builds)?;
         project.set_image(build, &builder.build_and_push(session, build)?, None);
     }
     Ok(())
@@ -71,10 +71,11 @@ fn running_image<'a>(build: &Build, deployed: &'a Deployed) -> Option<&'a str> {
         let image = app["container"]["docker"]["image"].as_str()?;
         let repository = ImageName::of(image).repository;
         let digest = digests.entry(repository).or_insert_with(|| {
-            sources::digest(&Build {
+            let renamed = Build {
                 repository: repository.into(),
                 ..build.clone()
-            })
+            };
+            sources::digests(&[renamed]).remove(0)
         });
         (digest.as_deref() == Some(built_from)).then_some(image)
     })

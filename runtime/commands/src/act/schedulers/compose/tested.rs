@@ -4,7 +4,7 @@ use super::super::run::Flags;
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::show::releases::path;
-use tepui_api::schedulers::releases::{Release, Releases};
+use tepui_api::schedulers::releases::{Release, ReleasedImage, Releases};
 use tepui_compose::Project;
 use tepui_core::access::ImageName;
 
@@ -34,7 +34,7 @@ pub(super) fn release(
     Ok(listed.items.into_iter().next().unwrap_or_default())
 }
 
-/// Gives each build of `project` the image that `source` has under the same last name.
+/// Gives each build of `project` the image that its service has in `source`.
 pub(super) fn take_images(project: &mut Project, source: &Release) -> Result<(), Failure> {
     let last = |name: &str| {
         let repository = ImageName::of(name).repository;
@@ -43,12 +43,16 @@ pub(super) fn take_images(project: &mut Project, source: &Release) -> Result<(),
     for build in std::mem::take(&mut project.builds) {
         let own = &build.repository;
         let is_pushed = |name: &str| ImageName::of(name).cluster_path().is_some();
+        let id = project.app_id(build.apps[0]);
+        let twin = id.replacen(project.id(), &source.project, 1);
         let mut images = source.images.iter();
-        // A built image is named by its digest, unlike a public one with the same last name.
-        let found = images.find(|one| last(&one.name) == last(own) && one.name.contains('@'));
+        let of_app = images.clone().find(|one| one.apps.contains(&twin));
+        // Only the name tells whose the image of a job is.
+        let is_of_job = |one: &&ReleasedImage| one.apps.is_empty() && last(&one.name) == last(own);
+        let found = of_app.or_else(|| images.find(is_of_job));
         let Some(found) = found else {
             return Err(Failure::missing(format!(
-                "release {} of {} has no built image like {own}: deploy the same services there \
+                "release {} of {} has no image for {twin}: deploy the same services there \
                  first",
                 source.number, source.project
             )));

@@ -86,10 +86,17 @@ fn read_app(session: &mut Session<'_, '_>, name: &str) -> Result<App, Failure> {
         )));
     }
     let read = tepui_formats::apps(&view.definition).map(|mut apps| apps.pop());
-    read.ok().flatten().ok_or_else(|| {
+    let mut app = read.ok().flatten().ok_or_else(|| {
         let text = format!("this version of tepui cannot read the definition of {name}");
         Failure::new(code::FAILED, text)
-    })
+    })?;
+    // The tag may have moved since the app's release.
+    if let Some(container) = &mut app.container
+        && let Some(digest) = view.digests.values().next()
+    {
+        container.pin(digest);
+    }
+    Ok(app)
 }
 
 /// A job that runs in the same surroundings as the instances of `app`.

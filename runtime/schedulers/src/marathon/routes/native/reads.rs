@@ -162,6 +162,7 @@ async fn list_apps(call: &Call, question: ListApps) -> Result<ListedApps, Error>
 struct Facts {
     app: OneApp,
     deployments: Option<Deployments>,
+    fetching: Option<String>,
     versions: Vec<Version>,
     history: tepui_apps::AppHistory,
     /// The newest definitions, newest first. Empty unless the question asks for their changes.
@@ -194,6 +195,8 @@ impl Facts {
             changes: changes.collect(),
             rollback_to: self.history.rollback_to.as_ref().map(Version::to_string),
             definition: definitions::written(&view.definition),
+            digests: own.pins.clone(),
+            fetching: self.fetching.clone(),
             network_name: own.network.is_cluster().then(network_name),
             ..AppDetail::default()
         }
@@ -214,7 +217,10 @@ async fn show_app(call: &Call, question: ShowApp) -> Result<AppDetail, Error> {
             let newest = versions.iter().take(COMPARED_MAX);
             compared.extend(newest.map_while(|version| services.app_at(&id, *version).ok()));
         }
+        let mut fetching = services.fetching_releases();
+        let fetching = fetching.find(|(_, apps)| apps.contains(&id));
         Ok::<_, Error>(Facts {
+            fetching: fetching.map(|(release, _)| release.deployment.to_string()),
             deployments: app.view.deployment.as_ref().map(running),
             history: services.app_history(now, &id).unwrap_or_default(),
             app,

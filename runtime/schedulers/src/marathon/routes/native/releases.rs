@@ -8,7 +8,7 @@ use std::sync::Arc;
 use tepui_api::schedulers::releases::{
     Difference, ListReleases, Release as Row, ReleasedImage, Releases,
 };
-use tepui_api::schedulers::{Deployment, definitions, versions};
+use tepui_api::schedulers::{Deployment, versions};
 use tepui_apps::{
     Definition, Error as Rejected, HandoverState, JobDifference, PathId, Release, ReleaseOrigin,
     ReleaseState, Services,

@@ -1,7 +1,7 @@
 //! The parts of an order that concern releases: their options, rollbacks of projects, and the
 //! look-up of images.
 
-use crate::chronos::releases::{permit_released_jobs, released_jobs};
+use crate::chronos::{permit_released_jobs, released_jobs};
 use crate::marathon::error::Error;
 use crate::marathon::routes::call::{Call, aside, valid};
 use crate::marathon::routes::intents::Author;
@@ -68,7 +68,10 @@ pub fn roll_back(
         author.audit(Action::UpdateApps, &project.guarded_members())?;
     }
     if all.is_empty() {
-        let mut error = Error::not_found(format!("There is no app or project {project}."));
+        let mut error = Error::not_found(match services.stored_app(project) {
+            Some(_) => format!("The app {project} has no releases of its own."),
+            None => format!("There is no app or project {project}."),
+        });
         error.body["next"] = "`tepui releases` lists the projects.".into();
         return Err(error);
     }
