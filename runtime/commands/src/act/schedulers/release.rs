@@ -42,6 +42,9 @@ pub fn with_message(message: Option<&str>) -> ReleaseOptions {
     }
 }
 
+/// What a release waits for, and the details.
+type Progress<'a> = (&'static str, Option<&'a str>);
+
 /// Follows one release.
 struct Follower<'a> {
     of: &'a Scheduler,
@@ -64,7 +67,7 @@ impl Follower<'_> {
     fn until(
         &mut self,
         session: &mut Session<'_, '_>,
-        progress: fn(&Release) -> Option<(&'static str, Option<&str>)>,
+        progress: fn(&Release) -> Option<Progress<'_>>,
     ) -> Result<Release, Failure> {
         loop {
             let Some(release) = self.read(session)? else {
@@ -109,7 +112,7 @@ impl Follower<'_> {
     }
 }
 
-fn fetching(release: &Release) -> Option<(&'static str, Option<&str>)> {
+fn fetching(release: &Release) -> Option<Progress<'_>> {
     let text = "Fetching the new images. Nothing stops until hosts have them.";
     (release.state == "fetching").then_some((text, release.why.as_deref()))
 }
