@@ -25,6 +25,7 @@ pub(crate) struct Descriptor {
     /// The size in bytes.
     pub(crate) size: u64,
     platform: Option<Platform>,
+    urls: Option<Vec<String>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -97,6 +98,17 @@ fn check_image(config: &Descriptor, layers: &[Descriptor]) -> Result<(), Error> 
             "its configuration has {} bytes",
             config.size
         )));
+    }
+    // A registry does not check that it has such a layer, so the manifest could name a private one
+    // that the agent has stored for another image.
+    if layers
+        .iter()
+        .flat_map(|layer| &layer.urls)
+        .any(|urls| !urls.is_empty())
+    {
+        return Err(invalid(
+            "it has a foreign layer, as only Windows images have",
+        ));
     }
     match layers.len() {
         0 => Err(invalid("it has no layers, so there is nothing to run")),

@@ -30,8 +30,10 @@ fn unusable_manifests_are_rejected() {
     let both = image(CONFIG_TYPE, 1).replace(r#""layers""#, r#""manifests":[],"layers""#);
     let short = image(CONFIG_TYPE, 1).replace("sha256:", "sha512:");
     let negative = image(CONFIG_TYPE, 1).replace(r#""size":1"#, r#""size":-1"#);
+    let foreign = image(CONFIG_TYPE, 1).replace(r#""size":1"#, r#""size":1,"urls":["a"]"#);
     let cases = [
         ("", "EOF"),
+        (&foreign, "foreign layer"),
         ("{}", "neither"),
         (r#"{"schemaVersion":1,"fsLayers":[]}"#, "schema 1"),
         (&both, "neither"),
