@@ -235,6 +235,7 @@ pub struct Receipt {
     /// The first [`Receipt::APPS_MAX`] apps that the deployment starts, scales or restarts.
     pub apps: Vec<PathId>,
     /// The release that the changes have made, or have repeated.
+    #[serde(default)]
     pub release: Option<super::PlannedRelease>,
 }
 

@@ -101,6 +101,8 @@ pub struct Release {
     /// The version of its change, once that is stored.
     pub version: Option<Version>,
     /// Its groups, with empty lists of apps and pods.
+    #[serde(serialize_with = "crate::releases::stored::write_groups")]
+    #[serde(deserialize_with = "crate::releases::stored::read_groups")]
     pub groups: Vec<GroupUpdate>,
     /// Its apps and pods with their versions, ordered by id. Empty until it has a version.
     pub members: Vec<(PathId, Version)>,

@@ -3,6 +3,8 @@
 //! A release refers to the definitions of its apps by their versions, and keeps them in the
 //! archive.
 
+pub mod stored;
+
 use crate::api::{Change, DeploymentId, ImageId, Pulls, Release, ReleaseState};
 use crate::catalog::Archive;
 use crate::definition::{PathId, Version};
@@ -40,6 +42,8 @@ pub struct Releases {
 pub struct Terms {
     pub rights: Arc<Rights>,
     /// This and the following fields are empty once its change is stored.
+    #[serde(serialize_with = "stored::write_changes")]
+    #[serde(deserialize_with = "stored::read_changes")]
     pub changes: Vec<Change>,
     pub pulls: Pulls,
     pub start_empty: BTreeSet<PathId>,

@@ -31,7 +31,6 @@ fn the_schema_only_grows() {
     tracer.trace::<BTreeSet<String>>(keys::MISSING);
     tracer.trace::<(u64, BTreeSet<String>)>(keys::MOVES);
     routing::trace(&mut tracer);
-    crate::released_jobs::trace(&mut tracer);
     crate::volumes::trace_backups(&mut tracer);
     crate::procedures::trace(&mut tracer);
     tracer.trace::<VolumeDirectory>(VolumeDirectory::KEY);
@@ -41,7 +40,8 @@ fn the_schema_only_grows() {
     tracer.trace::<tepui_workload::RequestResult<Receipt>>(keys::REQUEST);
     crate::images::trace(&mut tracer);
     assert_eq!(keys::HOST_SERVICES, tepui_core::model::HostServices::KEY);
-    crate::releases::trace(&mut tracer);
+    releases::trace(&mut tracer);
+    released_jobs::trace(&mut tracer);
     let schema = tracer.schema(Some(wire::VERSION));
     let text = schema.to_string();
     let constants = include_str!("../keys.rs").lines();
