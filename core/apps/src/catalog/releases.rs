@@ -19,16 +19,25 @@ pub(super) struct Additions {
 }
 
 impl Group {
-    /// The update that restores this group, with empty lists of apps and pods.
-    pub(crate) fn outline(&self) -> GroupUpdate {
+    /// The update that restores this group, with empty lists of apps and pods. It has only the
+    /// lists that `later`, the update to undo, has. Any other would remove what that has left alone.
+    pub(crate) fn outline(&self, later: Option<&GroupUpdate>) -> GroupUpdate {
+        let has = |list: fn(&GroupUpdate) -> bool| later.is_none_or(list);
+        let outline_inner = |inner: &Group| {
+            let mut listed = later
+                .into_iter()
+                .flat_map(|one| one.groups.iter().flatten());
+            inner.outline(listed.find(|one| one.id == inner.id))
+        };
         GroupUpdate {
             id: self.id.clone(),
-            apps: Some(Vec::new()),
-            pods: Some(Vec::new()),
-            groups: Some(self.groups.iter().map(Group::outline).collect()),
+            apps: has(|one| one.apps.is_some()).then(Vec::new),
+            pods: has(|one| one.pods.is_some()).then(Vec::new),
+            groups: has(|one| one.groups.is_some())
+                .then(|| self.groups.iter().map(outline_inner).collect()),
             dependencies: Some(self.dependencies.clone()),
             enforce_role: None,
-            volumes: Some(self.volumes.clone()),
+            volumes: has(|one| one.volumes.is_some()).then(|| self.volumes.clone()),
         }
     }
 }

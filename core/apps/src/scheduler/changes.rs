@@ -86,13 +86,6 @@ impl Services {
         let release = self.draft_release(intent, &proposal, &pinning, now.wall);
         if let Some(release) = &release {
             changed.release = Some(self.plan_release(release, &changed));
-            // A release that waits is planned again, and must not count itself.
-            if self
-                .image_source(intent)?
-                .is_none_or(|one| !one.state.is_open())
-            {
-                self.check_fetching_limit()?;
-            }
         }
         let hints = &mut changed.hints;
         hints.extend(pinning.hints.drain(..).map(Hint::from));
@@ -311,7 +304,7 @@ impl Services {
         let mut pinning = self.pin(intent)?;
         let mut proposal = self.propose_with(changes, &pinning, now, &|_| ())?;
         let is_adjusted = self.adjust_pins(intent, &proposal, &mut pinning)?;
-        let behind = self.members_behind(intent, &proposal);
+        let behind = self.members_behind(intent, &proposal, &pinning);
         let renewals = self.renewals(changes, &proposal, &behind)?;
         if is_adjusted || !renewals.is_empty() {
             proposal = self.propose_with(changes, &pinning, now, &|draft| {

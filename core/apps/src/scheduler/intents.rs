@@ -54,6 +54,7 @@ impl Services {
         if let Some(command) = &intent.command {
             return Ok((self.plan_command(command, intent.force, rights, now)?, None));
         }
+        self.check_fetching_limit(intent)?;
         let (changed, prepared) = self.prepare(intent, rights, now)?;
         let plan = Plan {
             basis: self.basis(intent, &prepared, &changed),
@@ -115,7 +116,7 @@ impl Services {
     ) {
         let proposal = self.accept(&intent.changes, prepared, changed, turn);
         self.tell_volumes(ToVolumes::Authored(&changed.deployment, rights), turn);
-        self.forget_projects(&intent.changes, &proposal, rights, turn);
+        self.forget_projects(intent, &proposal, rights, turn);
         if let Some(id) = rescaled_app(intent) {
             self.touch_service(id, turn, Service::rescale);
         }

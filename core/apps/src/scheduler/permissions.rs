@@ -4,7 +4,9 @@
 //! the runtime can read them from Mesos' messages. See [`Services::affected`].
 
 use super::Services;
-use crate::api::{Affected, Change, Command, Denial, DeploymentId, Error, Intent, Selection};
+use crate::api::{
+    Affected, Change, Command, Denial, DeploymentId, Error, ImageUse, Intent, Selection,
+};
 use crate::definition::{App, PathId};
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -36,6 +38,13 @@ fn of_unnamed(rights: &Rights, id: &PathId) -> Denial {
     } else {
         Denial::Hidden(id.clone())
     }
+}
+
+/// The path of a pushed image, if the caller may not use it.
+fn denied_repository(used: &ImageUse, rights: &Rights) -> Option<PathId> {
+    let id = PathId::parse(ImageName::of(&used.name).cluster_path()?).ok()?;
+    let is_denied = require(rights, Denial::Update(id.clone())).is_err();
+    is_denied.then_some(id)
 }
 
 /// The host names in `labels`, each with the secret of its certificate. Unlike
@@ -77,10 +86,7 @@ impl Services {
             needed.extend(self.named_by_change(change, rights)?);
             // Otherwise the refusal of a missing image would tell which ones another team has.
             for used in change.apps().into_iter().flat_map(App::image_uses) {
-                let path = ImageName::of(&used.name).cluster_path();
-                let id = path.and_then(|path| PathId::parse(path).ok());
-                let is_denied = |id: &PathId| require(rights, Denial::Update(id.clone())).is_err();
-                needed.extend(id.filter(is_denied).map(Denial::Update));
+                needed.extend(denied_repository(&used, rights).map(Denial::Update));
             }
         }
         if let Some(order) = &intent.release {
@@ -92,6 +98,11 @@ impl Services {
                 && *source != order.project
             {
                 needed.push(self.denial_of_project(source));
+            }
+            // Several teams can share a project, and a project can have apps outside its path.
+            let source = self.image_source(intent).ok().flatten();
+            for (used, _) in source.iter().flat_map(|one| &one.images) {
+                needed.extend(denied_repository(used, rights).map(|id| of_unnamed(rights, &id)));
             }
         }
         match &intent.command {

@@ -1,6 +1,7 @@
 //! Decides which steps a change runs, and which apps it takes over from the deployments that it
 //! supersedes.
 
+use super::releases::Pinning;
 use super::{Services, Turn};
 use crate::api::{AppChange, Change, Error, Intent, StepOutcome};
 use crate::catalog::{Proposal, Renewal};
@@ -160,30 +161,42 @@ impl Services {
 
     /// The members of a release that do not run their stored definitions yet. Its deployment
     /// includes them, so that it succeeds only when every app has the release's version.
-    pub(super) fn members_behind(&self, intent: &Intent, proposal: &Proposal) -> BTreeSet<PathId> {
+    pub(super) fn members_behind(
+        &self,
+        intent: &Intent,
+        proposal: &Proposal,
+        pinning: &Pinning,
+    ) -> BTreeSet<PathId> {
         let mut behind = BTreeSet::new();
         if intent.release.is_none() {
             return behind;
         }
-        for id in self.release_members(&intent.changes) {
-            let Some(service) = self.services.get(id) else {
+        let members = self.release_members(&intent.changes);
+        let mut seen = BTreeSet::new();
+        for id in &members {
+            let Some(service) = self.services.get(*id) else {
                 continue;
             };
-            let is_behind = match self.deployments.plan_locking(id) {
-                // Without a difference, the release in progress is the same one.
-                Some(plan) => {
-                    let mut unfinished = self.deployments.unfinished_beside(id, true);
-                    self.releases.of_deployment(&plan.id).is_some()
-                        && !proposal.is_empty()
-                        && unfinished.any(|one| one.app.id == *id)
+            let Some(plan) = self.deployments.plan_locking(id) else {
+                let is_step = service.active().is_some_and(|one| one.app.is_step());
+                if service.has_outdated_tasks() && !is_step {
+                    behind.insert((*id).clone());
                 }
-                None => {
-                    let is_step = service.active().is_some_and(|one| one.app.is_step());
-                    service.has_outdated_tasks() && !is_step
-                }
+                continue;
             };
-            if is_behind {
-                behind.insert(id.clone());
+            if !seen.insert(&plan.id) {
+                continue;
+            }
+            let open = self.releases.of_deployment(&plan.id);
+            if proposal.is_empty() && open.is_some_and(|one| self.repeats(intent, pinning, one)) {
+                continue;
+            }
+            for unfinished in self.deployments.unfinished_beside(id, true) {
+                let id = &unfinished.app.id;
+                // An app that is only being scaled already runs its version.
+                if members.contains(id) && (open.is_some() || self.deployments.is_restarting(id)) {
+                    behind.insert(id.clone());
+                }
             }
         }
         behind

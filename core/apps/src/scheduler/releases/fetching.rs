@@ -33,7 +33,7 @@ const FETCHING_MAX: usize = 100;
 fn cause_of(error: &Error) -> String {
     match error {
         Error::Invalid(problems) if !problems.is_empty() => problems[0].message.clone(),
-        Error::Locked(_) => "Another deployment of its apps has begun.".into(),
+        Error::Locked(_) => "A deployment of its apps is paused, or waits for a promotion.".into(),
         other => other.to_string(),
     }
 }
@@ -110,8 +110,11 @@ impl Services {
         })
     }
 
-    pub(in crate::scheduler) fn check_fetching_limit(&self) -> Result<(), Error> {
-        if self.releases.fetching.len() < FETCHING_MAX {
+    pub(in crate::scheduler) fn check_fetching_limit(&self, intent: &Intent) -> Result<(), Error> {
+        // A rollback is urgent and small, and replaces any release of its apps that waits.
+        let is_rollback =
+            (self.restored_by(&intent.changes)).is_some_and(|one| one.version.is_some());
+        if intent.release.is_none() || is_rollback || self.releases.fetching.len() < FETCHING_MAX {
             return Ok(());
         }
         let message = format!(
@@ -187,7 +190,17 @@ impl Services {
         let is_ready = fetch.is_some();
         let stored = Arc::clone(self.releases.get(&key.0, key.1).expect("it is stored"));
         let terms = self.releases.terms(key);
-        let intent = intent_of(&stored, &terms);
+        let mut intent = intent_of(&stored, &terms);
+        // A change of definitions would have ended this release. So a deployment that has begun
+        // since only scales, restarts or rolls back, and must not make it fail.
+        let apps = fetch.iter().flat_map(|one| &one.apps);
+        let mut plans = apps.filter_map(|id| self.deployments.plan_locking(id));
+        if !plans.any(|plan| {
+            self.deployments
+                .is_held(&plan.id, self.apps_for_deployments())
+        }) {
+            intent.force = Force::Always;
+        }
         let planned = self.prepare(&intent, &terms.rights, turn.now);
         let (mut changed, prepared) = planned.map_err(|error| cause_of(&error))?;
         if !is_ready {

@@ -2,7 +2,7 @@
 
 use super::{Services, Turn};
 use crate::HandoverState;
-use crate::api::{Change, Error, Release, ReleaseOrigin, ReleaseState};
+use crate::api::{Change, Error, Intent, Release, ReleaseOrigin, ReleaseState};
 use crate::catalog::{Draft, Proposal};
 use crate::definition::{Definition, PathId, Version};
 use alloc::collections::BTreeSet;
@@ -237,14 +237,14 @@ impl Services {
     /// apps.
     pub(in crate::scheduler) fn forget_projects(
         &mut self,
-        changes: &[Change],
+        intent: &Intent,
         proposal: &Proposal,
         rights: &Rights,
         turn: &mut Turn<'_>,
     ) {
         let mut candidates = BTreeSet::new();
         let mut destroyed = BTreeSet::new();
-        for change in changes {
+        for change in &intent.changes {
             if let Change::DeleteGroup(id) = change {
                 destroyed.extend(self.releases.within(id).map(|(own, _)| own.clone()));
             }
@@ -252,6 +252,10 @@ impl Services {
         let removed = proposal.apps.iter().filter(|app| app.after.is_none());
         for app in removed {
             candidates.extend(core::iter::successors(Some(app.id.clone()), PathId::parent));
+        }
+        // The new release may have replaced all apps, and is not stored yet.
+        if let Some(order) = &intent.release {
+            candidates.remove(&order.project);
         }
         for project in &candidates | &destroyed {
             let all = self.releases.of(&project).to_vec();

@@ -3,6 +3,7 @@
 
 use super::{Pinning, Services};
 use crate::definition::App;
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -60,13 +61,13 @@ fn obstacle(app: &App) -> Option<&'static str> {
 
 impl Pinning {
     /// The paths that the app's images declare, and for which it mounts nothing.
-    fn uncovered(&self, app: &App) -> Vec<String> {
+    fn uncovered(&self, app: &App) -> BTreeSet<String> {
         let found = app.image_uses().into_iter();
         let declared = found
             .flat_map(|used| self.found.get(&used))
             .flat_map(|one| &one.volumes);
         let paths = declared.map(|path| format!("/{}", path.trim_matches('/')));
-        Vec::from_iter(paths.filter(|path| !is_covered(app, path)))
+        paths.filter(|path| !is_covered(app, path)).collect()
     }
 }
 
@@ -110,6 +111,8 @@ impl Services {
         };
         let has_role = !self.shared.config.role.is_any() || app.has_group_role;
         let why = obstacle(app).or((!has_role).then_some("has no role for volumes"));
+        let names = BTreeSet::from_iter(paths.iter().filter_map(|path| app.image_volume(path)));
+        let why = why.or((names.len() < paths.len()).then_some("has no name for such a volume"));
         if let Some(why) = why {
             return Err(format!(
                 "The image declares the volume {path}, whose files would be lost whenever a task \

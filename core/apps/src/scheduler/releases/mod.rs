@@ -96,6 +96,23 @@ impl Services {
         }
     }
 
+    /// Whether `intent`, which changes no definition, only repeats the release in progress `open`.
+    pub(super) fn repeats(&self, intent: &Intent, pinning: &Pinning, open: &Release) -> bool {
+        let Some(order) = &intent.release else {
+            return false;
+        };
+        let mut jobs = order.jobs.clone();
+        jobs.pin(&pinning.digests_of(&order.jobs.image_uses()));
+        if let Some(earlier) = self.restored_by(&intent.changes) {
+            jobs.clone_from(&earlier.jobs);
+        }
+        let members = self.release_members(&intent.changes).into_iter();
+        let members = members.filter_map(|id| Some((id.clone(), self.catalog.app(id)?.version)));
+        open.state == ReleaseState::Deploying
+            && (&open.project, &open.jobs) == (&order.project, &jobs)
+            && members.eq(open.members.iter().cloned())
+    }
+
     /// The release that an intent makes, before it has a number or a deployment.
     pub(super) fn draft_release(
         &self,
@@ -203,7 +220,7 @@ impl Services {
     fn record_found(&mut self, first: &Release, changed: &Changed, turn: &mut Turn<'_>) {
         let members = self.found_members(first, changed);
         let groups = first.groups.iter();
-        let groups = groups.filter_map(|group| self.catalog.group(&group.id));
+        let groups = groups.filter_map(|one| Some(self.catalog.group(&one.id)?.outline(Some(one))));
         let definitions = members.iter().filter_map(|(id, _)| self.catalog.app(id));
         let images = BTreeSet::from_iter(definitions.flat_map(|one| one.app.pinned_uses()));
         let newest = members.iter().map(|(_, version)| *version).max();
@@ -219,7 +236,7 @@ impl Services {
             notes: Vec::new(),
             deployment: DeploymentId::new(""),
             version: newest,
-            groups: groups.map(|group| group.outline()).collect(),
+            groups: groups.collect(),
             members,
             steps: Vec::new(),
             images: images.into_iter().collect(),

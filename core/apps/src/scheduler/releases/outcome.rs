@@ -176,7 +176,8 @@ impl Services {
         }
         let mut targets = Vec::new();
         for id in ids {
-            let difference = plan.apps.iter().find(|app| app.id == *id);
+            let difference = plan.apps.binary_search_by(|app| app.id.cmp(id));
+            let difference = difference.ok().map(|index| &plan.apps[index]);
             let current = self.catalog.app(id).cloned();
             // After forced changes, the previous version may be one that was never activated.
             let active = self.services.get(id).and_then(Service::active);
@@ -265,7 +266,10 @@ impl Services {
                 .unproven(turn.now, &self.shared.config)
                 .contains(config);
         let has_data = newer.app.writes_without_overlap() || newer.app.is_resident();
-        if !has_worked || !has_data || active.app.same_tasks(&newer.app) {
+        // The stored version may still wait for its dependencies.
+        let is_newer = |one: &Arc<Definition>| one.app.same_tasks(&newer.app);
+        let has_newer = is_newer(active) || self.catalog.app(id).is_some_and(is_newer);
+        if !has_worked || !has_data || has_newer {
             return;
         }
         let apps = vec![(id.clone(), AppChange::Revert(newer.version))];

@@ -65,6 +65,15 @@ impl Pinning {
     }
 }
 
+/// What the apps and the jobs of an intent use before it is applied.
+#[derive(Default)]
+struct Earlier<'a> {
+    has_apps: bool,
+    uses: BTreeSet<ImageUse>,
+    /// The digest of each name.
+    pins: BTreeMap<&'a str, &'a str>,
+}
+
 fn is_unbuilt(used: &ImageUse) -> bool {
     ImageName::of(&used.name).tag == Some(ReleaseOrder::UNBUILT_TAG)
 }
@@ -281,12 +290,13 @@ impl Services {
             return Err(Error::invalid("/", message));
         }
         let all = self.looked_up_apps(intent);
+        let before = self.earlier_images(intent, &all);
         let mut problems = Vec::new();
         for (used, apps) in &uses {
             let answer = answers.get(used).copied().unwrap_or(&Resolution::NoAgent);
             let decided = self.decided(used, apps, source);
             let pinned =
-                decided.and_then(|id| self.pin_one(used, id, answer, apps, &all, &mut pinning));
+                decided.and_then(|id| self.pin_one(used, id, answer, apps, &before, &mut pinning));
             if let Err(message) = pinned {
                 let path = apps.first().map(|app| path_of(&intent.changes, &app.id));
                 problems.push(Problem::new(path.unwrap_or_else(|| "/".into()), message));
@@ -302,26 +312,52 @@ impl Services {
         Ok(pinning)
     }
 
-    /// Decides the digest of one image. `apps` use it, and `all` are those of the intent.
+    fn earlier_images<'a>(&'a self, intent: &Intent, apps: &[&App]) -> Earlier<'a> {
+        let mut earlier = Earlier::default();
+        for app in apps.iter().filter_map(|app| self.stored_app(&app.id)) {
+            earlier.has_apps = true;
+            earlier.uses.extend(app.image_uses());
+            for (name, digest) in &app.pins {
+                earlier.pins.entry(name).or_insert(digest);
+            }
+        }
+        let order = intent.release.iter();
+        let current = order.filter_map(|order| self.current_release(&order.project));
+        for (used, digest) in current.flat_map(|release| release.jobs.pins()) {
+            earlier.uses.insert(used.clone());
+            earlier.pins.entry(&used.name).or_insert(digest);
+        }
+        earlier
+    }
+
+    /// Decides the digest of one image, which `apps` use.
     fn pin_one(
         &self,
         used: &ImageUse,
         decided: Option<ImageId>,
         answer: &Resolution,
         apps: &[&App],
-        all: &[&App],
+        before: &Earlier<'_>,
         pinning: &mut Pinning,
     ) -> Result<(), String> {
         let name = &used.name;
         let subject = apps.first().map_or(name.as_str(), |app| app.id.as_str());
-        let stored = Vec::from_iter(all.iter().filter_map(|app| self.stored_app(&app.id)));
-        let is_in_use = stored.iter().any(|app| app.image_uses().contains(used));
+        let earlier = before.pins.get(name.as_str()).copied().map(String::from);
         let is_kept = decided.as_ref().is_some_and(|id| self.has_image(id));
         let mut digest = decided.as_ref().map(|id| id.digest.clone());
+        // A pushed tag, or another project's release, can give a known name a new image.
+        let is_same = digest.is_none() || digest == earlier || ImageName::of(name).digest.is_some();
+        let is_in_use = is_same && before.uses.contains(used);
         match answer {
             Resolution::Found(found) if digest.as_ref().is_none_or(|own| *own == found.digest) => {
                 digest = Some(found.digest.clone());
                 pinning.found.insert(used.clone(), found.clone());
+            }
+            Resolution::NoAgent if digest.is_none() && earlier.is_some() => {
+                let why = "no agent that can look its tag up has responded.";
+                (pinning.hints).push(format!(
+                    "{subject}: the image {name} keeps its digest: {why}"
+                ));
             }
             // A pushed tag has moved since the query.
             Resolution::Found(_) | Resolution::NoAgent => {}
@@ -331,23 +367,22 @@ impl Services {
                     // Only a task has the logins that it fetches.
                     Resolution::Denied(_) => apps.iter().any(|app| !app.fetch.is_empty()),
                     // The first deployment stops nothing.
-                    Resolution::Unreachable(_) => stored.is_empty(),
+                    Resolution::Unreachable(_) => !before.has_apps,
                     _ => false,
                 };
                 let mut logins = used.login.iter().map(String::as_str);
                 let secrets = &self.shared.secrets;
-                let awaits_login = stored.is_empty() && !secrets.has_all(&mut logins);
+                let awaits_login = !before.has_apps && !secrets.has_all(&mut logins);
                 if !is_in_use && !may_work_later && !awaits_login {
                     return Err(format!("The image {name} cannot be used: {why}"));
                 }
-                let outcome = match self.current_pin(used, all) {
+                let outcome = match earlier {
                     Some(_) => "keeps its digest",
                     None => "is looked up when a task starts",
                 };
                 (pinning.hints).push(format!("{subject}: the image {name} {outcome}: {why}"));
             }
         }
-        let earlier = self.current_pin(used, all);
         if let Some((earlier, new)) = earlier.as_ref().zip(digest.as_ref())
             && earlier != new
         {
