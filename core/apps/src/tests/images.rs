@@ -2,6 +2,7 @@
 
 mod copies;
 mod pushes;
+mod releases;
 
 use super::*;
 use crate::images::Readiness;
@@ -254,11 +255,12 @@ impl Site {
         self.run(2 * SECOND);
     }
 
-    /// Defines an app without tasks that uses an image.
+    /// Defines an app without tasks that follows the tag of an image.
     fn define(&mut self, name: &str) {
         let container = Container {
             kind: ContainerKind::Mesos,
             image: Some(name.into()),
+            force_pull: true,
             ..Container::default()
         };
         self.bench.deploy(&App {

@@ -4,6 +4,7 @@ mod data;
 mod definitions;
 mod downgrade;
 mod hosts;
+mod releases;
 mod steps;
 mod writers;
 
