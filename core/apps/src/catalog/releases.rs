@@ -20,7 +20,7 @@ pub(super) struct Additions {
 
 impl Group {
     /// The update that restores this group, with empty lists of apps and pods. It has only the
-    /// lists that `later`, the update to undo, has. Any other would remove what that has left alone.
+    /// lists of `later`, the update to undo. Any other would remove what that has left alone.
     pub(crate) fn outline(&self, later: Option<&GroupUpdate>) -> GroupUpdate {
         let has = |list: fn(&GroupUpdate) -> bool| later.is_none_or(list);
         let outline_inner = |inner: &Group| {

@@ -190,7 +190,7 @@ impl Services {
         prepared.proposal
     }
 
-    /// Applies accepted changes, and starts their deployment `plan`, which gets an id if it has none.
+    /// Applies accepted changes, and starts their deployment `plan`, which gets an id if needed.
     pub(super) fn commit(
         &mut self,
         changes: &[Change],
