@@ -6,7 +6,7 @@ use super::{Bench, Checked, Input, Launch, MOMENT, Program, READY, Signal, requi
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_apps::{CheckId, Probe, ProbeOutcome, ProbeProtocol, ProbeResult, Request, Task};
+use tepui_apps::{CheckId, Probe, ProbeOutcome, ProbeProtocol, ProbeResult, Task};
 use tepui_core::access::SECRET_VERSION_LABEL;
 use tepui_core::ids::{AgentId, OfferId, TaskId, UpdateId};
 use tepui_core::message::scheduler::Call;
@@ -147,8 +147,7 @@ impl Bench {
                 id: probe.id,
                 outcome,
             };
-            self.inbox
-                .push_back(Input::Request(Request::Probed(result)));
+            self.inbox.push_back(Input::Probed(result));
         }
     }
 

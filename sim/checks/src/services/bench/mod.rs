@@ -22,7 +22,9 @@ use crate::successor;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_apps::{Answer, Config, Event, Output, PathId, Probe, Request, Services, Task};
+use tepui_apps::{
+    Answer, Config, Event, Output, PathId, Probe, ProbeResult, Request, Services, Task,
+};
 use tepui_core::ids::TaskId;
 use tepui_core::invariant::{self, Cost};
 use tepui_core::model::{Capabilities, FrameworkInfo, MountReport, TaskInfo, Wants};
@@ -49,7 +51,7 @@ const MOMENT: Duration = Duration::from_millis(12);
 
 enum Input {
     Event(MasterEvent),
-    Request(Request),
+    Probed(ProbeResult),
 }
 
 pub(super) struct Launch {
@@ -335,7 +337,7 @@ impl Bench {
             if let Some(input) = self.inbox.pop_front() {
                 match input {
                     Input::Event(event) => self.event(&event)?,
-                    Input::Request(request) => drop(self.ask(request)?),
+                    Input::Probed(result) => drop(self.ask(Request::Probed(result))?),
                 }
             } else if self
                 .services
