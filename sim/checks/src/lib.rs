@@ -23,6 +23,7 @@ pub fn add_to(schedulers: Schedulers) -> Schedulers {
         .with_replicated::<Simulated<{ Preset::Network as usize }>>("network")
         .with_replicated::<Simulated<{ Preset::Operator as usize }>>("operator")
         .with_replicated::<Simulated<{ Preset::Place as usize }>>("place")
+        .with_replicated::<Simulated<{ Preset::Releases as usize }>>("releases")
         .with_replicated::<Simulated<{ Preset::Teams as usize }>>("teams")
         .with_replicated::<site::GreedyQueue>("greedy_queue")
         .with_replicated::<Simulated<{ Preset::Services as usize }>>("services")

@@ -17,6 +17,7 @@ pub const CHECKS: &[&str] = &[
     "network",
     "operator",
     "place",
+    "releases",
     "services",
     "site",
     "site_jobs",

@@ -62,6 +62,12 @@ impl Outcome<'_> {
         if self.has_automatic_change(own) {
             return Ok(());
         }
+        let release = plan.changed.as_ref().and_then(|one| one.release.as_ref());
+        if release.is_some_and(|one| one.is_fetching) {
+            // Its effects follow once hosts have its images.
+            let [before, after] = [self.before, self.after].map(|at| at.group(&PathId::root()));
+            return same("the catalog of a waiting release", &after, &before);
+        }
         self.compare_definitions(plan)?;
         self.compare_deployments(intent, plan, own)?;
         for after in self.after.apps(&PathId::root()) {

@@ -32,8 +32,8 @@ use invariants::group::{duties, marks, tasks};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tepui_apps::{
-    Answer, Config, Event, Output, Probe, ProbeOutcome, ProbeResult, Reply, Request, Response,
-    Services,
+    Answer, Config, Event, ImageCall, Output, Probe, ProbeOutcome, ProbeResult, Reply, Request,
+    Response, Services,
 };
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::message::operator::Request as MasterRequest;
@@ -79,6 +79,8 @@ enum Wake {
     /// The leading master fails, if this operation still runs.
     Failover(String),
     Give(Box<Order>),
+    /// An agent responds to a list of the leader with this term.
+    KeepImages(u64, ImageCall),
 }
 
 /// The parts of a run, and the record of its orders, which the generator and the checks share.
@@ -296,6 +298,7 @@ impl Site {
     fn on_healed(&mut self, cx: &mut Context<'_>) {
         self.stage = Stage::Repairing(cx.now());
         self.hosts.place.is_down = false;
+        self.hosts.registry.is_down = false;
         if let Some(deployers) = &mut self.generator.deployers {
             deployers.on_healed(cx.now());
         }
@@ -373,6 +376,10 @@ impl<const PRESET: usize> Users for Simulated<PRESET> {
             Some(Wake::Failover(id)) => site.fail_over_during(cx, &id),
             Some(Wake::Give(order)) if site.stage == Stage::Random => site.give(cx, *order),
             Some(Wake::Give(_)) => {}
+            Some(Wake::KeepImages(term, call)) => {
+                let report = site.hosts.keep_images(cx, &call);
+                cx.request_in(term, Call::of(report));
+            }
         }
         checks.catch_up(site, cx);
     }
@@ -424,7 +431,10 @@ impl<const PRESET: usize> Users for Simulated<PRESET> {
                 site.on_probe(cx, term, probe);
                 checks.catch_up(site, cx);
             }
-            Output::Images(_) => {}
+            Output::Images(call) => {
+                let wait = site.hosts.duration_of_list(cx, &call);
+                site.wake_after(cx, wait, Wake::KeepImages(term, call));
+            }
             Output::Event(_, event) => {
                 site.on_event(cx, &event);
                 checks.run(site, cx, &|check, site, cx| {
@@ -460,6 +470,9 @@ impl<const PRESET: usize> Users for Simulated<PRESET> {
         site.notice_faults(cx);
         let are_doomed = site.running().any(|one| one.trouble == Trouble::Crashes);
         site.hosts.start_app(cx, process, are_doomed);
+        if site.features.releases {
+            site.hosts.pull_image(cx, process);
+        }
         if let Some(publishers) = &mut site.generator.publishers
             && let Some(running) = site.hosts.processes.get_mut(&process.task.task_id)
         {

@@ -6,6 +6,7 @@ const DRIVER: &str = concat!(
     include_str!("../../../src/site/driver/routing.rs"),
     include_str!("../../../src/site/hosts/calls.rs"),
     include_str!("../../../src/site/generator/vault.rs"),
+    include_str!("../../../src/site/generator/releases/mod.rs"),
     include_str!("../../../src/site/driver/operations.rs"),
     include_str!("../../../src/site/driver/requests.rs"),
     include_str!("../../../src/site/hosts/mod.rs"),

@@ -118,7 +118,7 @@ fn backup_policy(build_number: u64) -> BackupPolicy {
     }
 }
 
-fn health_check() -> HealthCheck {
+pub(crate) fn health_check() -> HealthCheck {
     HealthCheck {
         grace_period: Duration::from_secs(5),
         interval: Duration::from_secs(2),

@@ -31,11 +31,13 @@ pub(crate) enum Preset {
     Network,
     /// Deployers.
     Services,
+    /// Releases of one project, with slow pulls and a registry that fails.
+    Releases,
 }
 
 impl Preset {
     /// In the order of their numbers.
-    pub const ALL: [Preset; 7] = [
+    pub const ALL: [Preset; 8] = [
         Preset::WholeSite,
         Preset::Operator,
         Preset::Site,
@@ -43,6 +45,7 @@ impl Preset {
         Preset::Teams,
         Preset::Network,
         Preset::Services,
+        Preset::Releases,
     ];
 }
 
@@ -168,6 +171,8 @@ pub(crate) struct Features {
     pub place: bool,
     /// See [`Preset::Teams`].
     pub teams: bool,
+    /// See [`Preset::Releases`].
+    pub releases: bool,
     /// Users change apps without volumes, and compete for their domains.
     pub publishers: bool,
     /// How many further domains one of their apps publishes all the time.
@@ -201,6 +206,7 @@ impl Features {
         let users = match rng.fork("users").below(12) {
             0 if is_drawn => Preset::Network,
             1 if is_drawn => Preset::Services,
+            2 if is_drawn => Preset::Releases,
             _ => preset,
         };
         let publishers = users == Preset::Network;
@@ -247,6 +253,7 @@ impl Features {
             steps,
             place: preset == Preset::Place,
             teams: preset == Preset::Teams,
+            releases: users == Preset::Releases,
             publishers,
             domains: settings.domains,
             machines: publishers && settings.network,
@@ -295,6 +302,10 @@ impl Features {
         };
         if self.named_volumes {
             config.drain = Duration::from_millis(300);
+        }
+        if self.releases {
+            // Releases are dropped within a run.
+            config.versions_max = 5;
         }
         if self.publishers {
             // Hosts often take longer than this, so only their confirmations protect a kill.

@@ -11,6 +11,7 @@
 //! | [`script`] | a chosen last order, for the tests of predictions |
 //! | [`deployers`] | users of all kinds of deployments |
 //! | [`publishers`] | users of the cluster network and of domains |
+//! | [`releases`] | an operator who ships releases of one project |
 //! | [`vault`], [`teams`] | the users of a place for backups, and two teams |
 
 mod aim;
@@ -21,6 +22,7 @@ pub(crate) mod features;
 pub(crate) mod group;
 pub(crate) mod jobs;
 pub(crate) mod publishers;
+pub(crate) mod releases;
 pub(crate) mod script;
 pub(crate) mod teams;
 pub(crate) mod vault;
@@ -54,6 +56,7 @@ pub(crate) struct Generator {
     pub teams: Option<teams::Teams>,
     pub publishers: Option<publishers::Publishers>,
     pub deployers: Option<deployers::Deployers>,
+    pub releaser: Option<releases::Releaser>,
     pub ending: ending::Ending,
     scripted: Option<Scripted>,
     /// A cloned host whose registration a leader is expected to refuse, and when it has booted.
@@ -91,6 +94,7 @@ impl Generator {
             teams: features.teams.then(|| teams::Teams::new(rng.fork("teams"))),
             publishers: (features.publishers).then(|| publishers::Publishers::new(rng.clone())),
             deployers: (features.deployers).map(|own| deployers::Deployers::new(&own, rng.clone())),
+            releaser: (features.releases).then(|| releases::Releaser::new(rng.fork("releases"))),
             ending: ending::Ending::default(),
             scripted: script.map(Scripted::new),
             new_clone: None,
@@ -112,6 +116,9 @@ impl Site {
         if self.features.publishers {
             cx.probe("site.publishers-chosen");
             self.publish(cx);
+        }
+        if self.features.releases {
+            cx.probe("site.releases-chosen");
         }
         self.begin_deploying(cx);
         if self.features.apps && self.features.named_volumes {
@@ -140,6 +147,7 @@ impl Site {
         if let Some(teams) = &mut self.generator.teams {
             teams.act(cx, leader, &mut self.driver);
         }
+        self.release(cx, leader);
         self.follow_script(cx, leader);
     }
 

@@ -9,6 +9,7 @@
 //! | [`calls`] | the calls of the scheduler's `AgentJobs`, and how long they take |
 //! | [`transfers`], [`backups`], [`place`] | the agents' work on volumes, and its faults |
 //! | [`network`], [`machines`] | the hosts' part in the cluster network |
+//! | [`registry`], [`images`] | an outside registry, and the agents' copies of images |
 //! | [`balancer`] | a load balancer |
 //! | [`ca`], [`acme`], [`certificates`] | CAs, and the ACME client with and without their faults |
 
@@ -18,10 +19,12 @@ mod balancer;
 pub(crate) mod ca;
 mod calls;
 mod certificates;
+pub(crate) mod images;
 pub(crate) mod machines;
 mod network;
 mod place;
 mod processes;
+pub(crate) mod registry;
 pub(crate) mod rows;
 mod transfers;
 mod weather;
@@ -98,6 +101,10 @@ pub(crate) enum Fact {
     Forgotten(Box<Snapshot>, bool),
     /// The place has stored the masters' state.
     StateSaved,
+    /// A host has the whole image with this digest.
+    ImageArrived(String),
+    /// A host has deleted the image with this digest, as its list says.
+    ImageDeleted(String),
     /// A fault has hit the backups of this host, with effects up to this time.
     Disturbed(String, Duration),
 }
@@ -123,6 +130,9 @@ pub(crate) struct Hosts {
     pub missing: BTreeMap<String, String>,
     pub backups: backups::Backups,
     pub place: place::Place,
+    pub registry: registry::Registry,
+    /// By host.
+    pub stores: BTreeMap<String, images::Store>,
     pub network: Network,
     pub balancer: balancer::Balancer,
     /// The facts that the checks have not seen yet.
@@ -180,6 +190,8 @@ impl Hosts {
             missing: BTreeMap::new(),
             backups: backups::Backups::default(),
             place: place::Place::default(),
+            registry: registry::Registry::default(),
+            stores: BTreeMap::new(),
             network,
             balancer: balancer::Balancer::default(),
             facts: Vec::new(),
@@ -252,6 +264,7 @@ impl Hosts {
             Order::ReplaceDisk(host) | Order::CloneHost { to: host, .. } => {
                 self.missing.retain(|_, own| own != host);
                 self.backups.files.retain(|_, file| file.host != *host);
+                self.stores.remove(host);
                 self.replaced_disks.push(host.clone());
                 Some(host.clone())
             }

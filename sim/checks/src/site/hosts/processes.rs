@@ -1,6 +1,7 @@
 //! The processes of apps and jobs. Each one writes a row to its volumes when it starts, and another
 //! one when it ends.
 
+use super::images::RunImage;
 use super::{Fact, Hosts, volume_ids};
 use crate::operator::model::{AppSpec, STEP, Usage};
 use crate::site::driver::view::{is_in_group, key_of, short_name, spec_of};
@@ -25,6 +26,8 @@ pub(crate) struct Running {
     pub lacks_data: bool,
     /// From when on it passes health checks.
     pub healthy_at: Duration,
+    /// Set for the apps of releases.
+    pub image: Option<RunImage>,
     is_signalled: bool,
     /// The keys of its volumes.
     uses: Vec<(String, Usage)>,
@@ -134,6 +137,7 @@ impl Hosts {
             started: cx.now(),
             lacks_data,
             healthy_at: cx.now(),
+            image: None,
             is_signalled: false,
             uses,
         };

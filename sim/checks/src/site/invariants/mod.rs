@@ -7,9 +7,11 @@ mod deadlines;
 pub(crate) mod deployments;
 mod expiries;
 pub(crate) mod group;
+mod images;
 mod leader;
 mod network;
 pub(crate) mod orders;
+mod releases;
 mod steps;
 mod teams;
 mod vault;
@@ -144,6 +146,10 @@ impl Checks {
         }
         if features.teams {
             all.push(Box::new(teams::Shares::default()));
+        }
+        if features.releases {
+            all.push(Box::new(releases::Releases::default()));
+            all.push(Box::new(images::Copies::default()));
         }
         if features.publishers || features.routing || features.teams {
             all.push(Box::new(network::Routes::default()));
