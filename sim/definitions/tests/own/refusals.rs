@@ -12,6 +12,13 @@ fn refusal(workload: &str, rest: &str) -> String {
 }
 
 #[test]
+fn a_pushed_image_needs_no_push() {
+    let container = "{ type: MESOS, docker: { image: 'tepui.internal/a:v1' } }";
+    let apps = format!("apps: {{ definitions: [{{ id: /a, container: {container} }}] }}");
+    crate::passes(&format!("{CLUSTER}\nworkload: [{apps}]"), 1);
+}
+
+#[test]
 fn invalid_workloads_are_refused() {
     for (keys, says) in [
         ("files: [none.json]", "none.json: cannot be read"),
