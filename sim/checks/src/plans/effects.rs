@@ -182,6 +182,14 @@ impl Outcome<'_> {
                 (None, _) => Effect::TakeOver(id),
             });
         }
+        if let Some(Command::Cancel(id)) = &intent.command {
+            // A release that waits for its images has no deployment yet.
+            let waits =
+                |at: &Services| at.fetching_releases().any(|(one, _)| one.deployment == *id);
+            if waits(self.before) && !waits(self.after) {
+                observed.push(Effect::Cancel(id.clone()));
+            }
+        }
         let later = self.after.deployments();
         for view in self.before.deployments() {
             let id = view.deployment.id.clone();

@@ -5,7 +5,7 @@ use crate::site::generator::path;
 use crate::site::hosts::registry::OUTSIDE;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tepui_apps::{App, Awaited, GroupUpdate, Restart, UnreachableStrategy, UpgradeStrategy};
+use tepui_apps::{App, Awaited, GroupUpdate, Ratio, Restart, UnreachableStrategy, UpgradeStrategy};
 use tepui_core::access::CLUSTER_REGISTRY;
 use tepui_core::resources::Scalar;
 use tepui_workload::{Container, ContainerKind};
@@ -57,7 +57,10 @@ impl File {
         app.rollout.auto_revert = true;
         if id == DATABASE {
             // It stops before its successor starts.
-            app.upgrade = UpgradeStrategy::RESIDENT;
+            app.upgrade = UpgradeStrategy {
+                minimum_health_capacity: Ratio::ZERO,
+                maximum_over_capacity: Ratio::ZERO,
+            };
         } else if id == WEB {
             app.instances = 2;
             let awaited = &mut app.lifecycle.depends_on;
