@@ -15,7 +15,6 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
-use tepui_core::access::{Action, Object, Rights};
 use tepui_core::message::handover::HandedJob;
 use tepui_core::message::replicated::{NAME_BYTES_MAX, Value};
 
@@ -184,13 +183,5 @@ impl ReleasedJobs {
             differences.push((name.into(), difference));
         }
         differences
-    }
-
-    /// The first job that `rights` do not allow to define or delete. The driver checks what the
-    /// jobs' tasks use.
-    #[must_use]
-    pub fn first_denied(&self, rights: &Rights) -> Option<&str> {
-        let mut names = self.names();
-        names.find(|name| !rights.allows(Action::UpdateJobs, &Object::job(name)))
     }
 }

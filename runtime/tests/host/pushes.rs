@@ -13,9 +13,10 @@ use tepui_testkit::http::Response;
 use tepui_testkit::identity::Identity;
 
 const COMPOSE: &str = "name: shop
+x-idle: &idle {deploy: {replicas: 0}, x-tepui: {networks: [{mode: host}]}}
 services:
-  app: {build: app, deploy: {replicas: 0}}
-  base: {build: base, image: shop-base, deploy: {replicas: 0}}
+  app: {<<: *idle, build: app}
+  base: {<<: *idle, build: base, image: shop-base}
 ";
 
 struct Site {
@@ -48,7 +49,7 @@ impl Site {
         let text = |bytes| String::from_utf8(bytes).unwrap();
         match output.status.success() {
             true => Ok(text(output.stdout)),
-            false => Err(text(output.stderr)),
+            false => Err(text([output.stdout, output.stderr].concat())),
         }
     }
 

@@ -4,7 +4,7 @@ use super::*;
 use crate::Writes;
 use crate::definition::PathId;
 use alloc::{format, vec};
-use tepui_core::access::Verb;
+use tepui_core::access::Rights;
 use tepui_core::message::handover::{Adoption, JobHandover};
 use tepui_core::scheduler::replicated::Entries;
 use tepui_core::time::{Now, Time, Wall};
@@ -91,18 +91,12 @@ fn only_a_complete_list_takes_digests_and_removes_jobs() {
 }
 
 #[test]
-fn names_sizes_and_permissions_are_checked() {
+fn names_and_sizes_are_checked() {
     let mut all = jobs(true, &["shop-a", "bank-a"]);
     let twice = all.add("shop-a", b"{}", None);
     assert_eq!(twice, Err(InvalidJobs::Duplicate("shop-a".into())));
     let large = all.add("large", &vec![0; ReleasedJobs::BYTES_MAX], None);
     assert_eq!(large, Err(InvalidJobs::TooLarge));
-    let rights = Rights {
-        may: vec![Verb::Run],
-        jobs: vec!["shop-%".into()],
-        ..Rights::default()
-    };
-    assert_eq!(all.first_denied(&rights), Some("bank-a"));
 }
 
 #[test]

@@ -152,9 +152,13 @@ impl Services {
     }
 
     /// Passes the jobs of a release that has succeeded to their scheduler.
-    pub(super) fn hand_jobs_over(&mut self, release: &Release, turn: &mut Turn<'_>) {
+    pub(super) fn hand_jobs_over(
+        &mut self,
+        release: &Release,
+        rights: &Rights,
+        turn: &mut Turn<'_>,
+    ) {
         if self.has_handover(release) {
-            let terms = self.releases.terms(&release.key());
             let author = release.author.as_deref();
             let Release {
                 project,
@@ -162,7 +166,7 @@ impl Services {
                 jobs,
                 ..
             } = release;
-            (self.handover).publish(project, *number, jobs, author, &terms.rights, turn.step);
+            (self.handover).publish(project, *number, jobs, author, rights, turn.step);
         }
     }
 
@@ -260,7 +264,7 @@ impl Services {
         for project in &candidates | &destroyed {
             let all = self.releases.of(&project).to_vec();
             let is_alive = |one: &Arc<Release>| {
-                // Whoever waits for a release must still learn its outcome.
+                // A client that waits for a release must still learn its outcome.
                 one.state.is_open()
                     || !one.jobs.is_empty()
                     || one

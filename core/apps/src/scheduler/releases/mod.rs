@@ -263,6 +263,13 @@ impl Services {
         let mut release = prepared.release.clone().expect("the intent is a release");
         self.keep_images(&release, &prepared.pinning, turn);
         if !planned.is_new {
+            // A user may have changed or deleted one of its jobs.
+            let current = self.releases.get(&planned.project, planned.number).cloned();
+            if let Some(current) = current.filter(|one| one.state == ReleaseState::Succeeded)
+                && !current.jobs.is_empty()
+            {
+                self.hand_jobs_over(&current, rights, turn);
+            }
             return self.accept_as(intent, prepared, changed, rights, turn);
         }
         if planned.number > 1 && self.releases.of(&release.project).is_empty() {
@@ -302,5 +309,6 @@ impl Services {
         };
         self.releases.set_terms(release.key(), terms, turn.step);
         self.store_release(release, turn);
+        self.volumes.save_state_soon();
     }
 }

@@ -41,7 +41,8 @@ impl Services {
     fn on_deployment_ended(&mut self, release: &Release, ending: Ending, turn: &mut Turn<'_>) {
         let (state, why) = match (release.state, ending) {
             (ReleaseState::Deploying, Ending::Succeeded) => {
-                self.hand_jobs_over(release, turn);
+                let terms = self.releases.terms(&release.key());
+                self.hand_jobs_over(release, &terms.rights, turn);
                 (ReleaseState::Succeeded, String::new())
             }
             (ReleaseState::Deploying, Ending::Stopped) => (

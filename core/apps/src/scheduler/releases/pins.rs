@@ -105,10 +105,13 @@ fn counterpart<'a>(used: &ImageUse, source: &'a Release) -> Option<&'a (ImageUse
         (String::from(last), name.tag.map(String::from))
     };
     let mut all = source.images.iter();
-    let is_alike =
-        |other: &ImageUse| is_pushed(used) && is_pushed(other) && last(used) == last(other);
+    let is_alike = |(other, digest): &&(ImageUse, String)| match ImageName::of(&used.name).digest {
+        _ if !is_pushed(used) || !is_pushed(other) => false,
+        Some(own) => own == digest,
+        None => last(used) == last(other),
+    };
     let same = all.clone().find(|(other, _)| other.name == used.name);
-    same.or_else(|| all.find(|(other, _)| is_alike(other)))
+    same.or_else(|| all.find(is_alike))
 }
 
 impl Services {
@@ -158,15 +161,22 @@ impl Services {
         &self,
         intent: &Intent,
     ) -> Result<Option<&Arc<Release>>, Error> {
-        let Some((project, number)) = intent
-            .release
-            .as_ref()
-            .and_then(|one| one.images_from.as_ref())
-        else {
+        let order = intent.release.as_deref();
+        let Some((project, number)) = order.and_then(|one| one.images_from.as_ref()) else {
             return Ok(None);
         };
         if let Some(number) = number {
-            return self.release(project, *number).map(Some);
+            let source = self.release(project, *number)?;
+            // A release that has waited names itself.
+            let is_own = source.state == ReleaseState::Fetching
+                && order.is_some_and(|one| one.project == *project);
+            if source.state != ReleaseState::Succeeded && !is_own {
+                let message = format!(
+                    "Release {number} of {project} has not succeeded, so its images are untested."
+                );
+                return Err(Error::invalid("/", message));
+            }
+            return Ok(Some(source));
         }
         let mut all = self.releases.of(project).iter();
         let good = all.rfind(|one| one.state == ReleaseState::Succeeded);

@@ -63,7 +63,8 @@ impl Bench {
     fn queue(&mut self, status: TaskStatus) {
         if self.is_connected {
             let status = Arc::new(status);
-            self.inbox.push_back(Input::Event(Event::Update { status }));
+            self.inbox
+                .push_back(Input::Event(Box::new(Event::Update { status })));
         }
     }
 
@@ -123,7 +124,8 @@ impl Bench {
         if offers.is_empty() || !self.is_connected {
             return false;
         }
-        self.inbox.push_back(Input::Event(Event::Offers(offers)));
+        self.inbox
+            .push_back(Input::Event(Box::new(Event::Offers(offers))));
         true
     }
 
@@ -240,7 +242,7 @@ impl Bench {
                         agent_id: Some(host.agent_id.clone()),
                     });
                     self.inbox
-                        .push_back(Input::Event(Event::Operation { status }));
+                        .push_back(Input::Event(Box::new(Event::Operation { status })));
                 }
             }
             _ => {}
@@ -321,7 +323,8 @@ impl Bench {
         for (task_id, agent_id) in tasks {
             self.answer(&task_id, agent_id);
         }
-        self.inbox.push_back(Input::Event(Event::Reconciled));
+        self.inbox
+            .push_back(Input::Event(Box::new(Event::Reconciled)));
         self.is_reconciled = true;
         self.wait(MOMENT)
     }

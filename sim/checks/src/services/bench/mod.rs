@@ -50,7 +50,7 @@ const STEPS_MAX: usize = 2_000;
 const MOMENT: Duration = Duration::from_millis(12);
 
 enum Input {
-    Event(MasterEvent),
+    Event(Box<MasterEvent>),
     Probed(ProbeResult),
 }
 

@@ -161,6 +161,12 @@ fn jobs_are_handed_over_when_their_release_has_succeeded() {
     assert_eq!(digests(&shop), [blob(1).digest]);
     shop.deploy(version("shop:3"));
     assert_eq!(digests(&shop), [blob(3).digest]);
+    let earlier = shop.handover().unwrap().id;
+    shop.apply(version("shop:3"));
+    assert!(shop.handover().unwrap().id > earlier, "a job may be gone");
+    let mut untested = version("shop:2");
+    untested.release.as_mut().unwrap().images_from = Some((path("/shop"), Some(2)));
+    shop.refuses(untested, "has not succeeded");
     shop.deploy(with_jobs(file(&project("shop:3")), &[], "shop:3"));
     assert!(digests(&shop).is_empty());
     shop.deploy(rollback(1));
