@@ -40,6 +40,7 @@ const SWARMS: &[&str] = &[
     "sim/checks/program/scenarios/operator/hosts.yaml",
     "sim/checks/program/scenarios/operator/place.yaml",
     "sim/checks/program/scenarios/operator/project.yaml",
+    "sim/checks/program/scenarios/operator/releases.yaml",
     "sim/checks/program/scenarios/operator/routing.yaml",
     "sim/checks/program/scenarios/operator/sharing.yaml",
     "sim/checks/program/scenarios/operator/steps.yaml",

@@ -261,7 +261,10 @@ impl Services {
             }
             // If the app waits for volumes, query the master about their agents.
             self.tell_volumes(ToVolumes::Converged(&id), turn);
-            self.remove_if_terminated(&id, turn);
+            // A rollback may just have ordered the app to stop, and waits for that action to end.
+            if !self.touched.contains(&id) {
+                self.remove_if_terminated(&id, turn);
+            }
         }
         self.touched.extend(waiting);
         self.touched.append(&mut self.shared.named.woken);

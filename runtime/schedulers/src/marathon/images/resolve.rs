@@ -38,7 +38,8 @@ pub async fn resolve(
         let master = master.as_deref();
         answers.push(async move {
             let resolution = timeout_at(deadline, resolve_one(master, &query)).await;
-            (query.image, resolution.unwrap_or(Resolution::NoAgent))
+            let late = |_| Resolution::Unreachable("its look-up has timed out".into());
+            (query.image, resolution.unwrap_or_else(late))
         });
     }
     stream::iter(answers).buffered(QUERIES_MAX).collect().await

@@ -32,6 +32,18 @@ fn a_failed_migration_returns_every_app_to_the_last_good_release() {
 }
 
 #[test]
+fn a_rollback_ends_if_it_removes_the_step_that_has_failed() {
+    let mut shop = Shop::new();
+    shop.deploy(file(&[running(WORKER, "shop:1")]));
+    shop.submit(file(&with_command(project("shop:2"), MIGRATE, FAILS)));
+    shop.fail_migration();
+    shop.run(8);
+    assert_eq!(shop.states(), [Succeeded, RolledBack]);
+    assert_eq!(shop.images(WORKER), [1]);
+    assert_eq!(shop.services().app(&path(MIGRATE)), None);
+}
+
+#[test]
 fn a_rollback_also_undoes_the_release_that_the_failed_one_has_replaced() {
     let mut shop = Shop::with_releases(1);
     let mut apps = with_command(project("shop:2"), WEB, STUCK);
