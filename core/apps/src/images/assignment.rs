@@ -124,6 +124,7 @@ impl Images {
         self.has_changed = true;
         if id.is_pushed() {
             self.place.plan_again();
+            self.restoring.insert(id.clone());
         }
     }
 

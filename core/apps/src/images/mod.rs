@@ -110,6 +110,8 @@ pub struct Images {
     touched: BTreeSet<ImageId>,
     /// The images that wait for a further host.
     lacking: BTreeSet<ImageId>,
+    /// The images that may be waiting for their restore from the place for backups.
+    restoring: BTreeSet<ImageId>,
     search: assignment::Search,
     place: place::PlaceState,
     collect_at: Option<Time>,

@@ -1,7 +1,7 @@
 //! Whether an image is where it must be, for releases and for users.
 
 use super::assignment::{Search, hostnames};
-use super::calls::{Assigned, Presence};
+use super::calls::{Assigned, Contact, Presence};
 use super::{Image, Images};
 use crate::api::{CopiesView, ImageId, ImageView};
 use alloc::collections::BTreeSet;
@@ -15,7 +15,7 @@ use tepui_workload::Agent;
 
 /// On how many hosts an image must be before a release or a tag uses it.
 const COPIES_MIN: usize = 2;
-/// After this many attempts to restore an image, a release no longer waits for it.
+/// After this many attempts to restore an image, releases and launches no longer wait for it.
 const RESTORES_MAX: u32 = 2;
 
 /// Whether a release can use an image.
@@ -57,6 +57,27 @@ impl Images {
         }
     }
 
+    /// The pushed images that no host has, and that the place for backups may still return.
+    pub fn awaiting_restore(&mut self) -> &BTreeSet<ImageId> {
+        let may_have = |one: Assigned<'_>| {
+            one.host.contact != Contact::Lost && one.copy.presence != Presence::Missing
+        };
+        let mut ids = core::mem::take(&mut self.restoring);
+        ids.retain(|id| {
+            self.images.get(id).is_some_and(|image| {
+                self.may_restore(image) && !self.assigned(&image.record).any(may_have)
+            })
+        });
+        self.restoring = ids;
+        &self.restoring
+    }
+
+    fn may_restore(&self, image: &Image) -> bool {
+        self.place.place.is_some()
+            && image.record.saved_in.is_some()
+            && image.in_place.failures < RESTORES_MAX
+    }
+
     pub fn copies(&self, id: &ImageId) -> Option<CopiesView> {
         Some(self.copies_of(self.images.get(id)?))
     }
@@ -78,9 +99,8 @@ impl Images {
         if awaited.is_empty() && !lacks_copies {
             return Readiness::Ready;
         }
-        let is_in_place = self.place.place.is_some() && record.saved_in.is_some();
         let is_lost = copies.hosts.is_empty() && up.clone().any(|one| one.copy.failures > 0);
-        if is_lost && is_in_place && image.in_place.failures < RESTORES_MAX {
+        if is_lost && self.may_restore(image) {
             return Readiness::Waiting("restoring it from the place for backups".into());
         }
         let others = up.filter(|one| one.copy.presence != Presence::Present);

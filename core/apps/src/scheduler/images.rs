@@ -150,6 +150,11 @@ impl Services {
             self.with_images(turn, |images, turn| images.collect(&in_use, turn));
         }
         self.with_images(turn, Images::advance);
+        let awaited = self.images.awaiting_restore();
+        if *awaited != self.shared.restored_images {
+            self.shared.restored_images.clone_from(awaited);
+            self.touched.extend(self.services.keys().cloned());
+        }
         if self.images.is_retain_due(now) {
             let is_owned = self.volumes.confirm_place(now);
             self.with_images(turn, |images, turn| images.retain_in_place(is_owned, turn));

@@ -256,12 +256,18 @@ impl Service {
         }
     }
 
-    /// Explains a step whose latest run has not succeeded.
+    /// Explains a step whose latest run has not succeeded, unless a rollback has left the version
+    /// that failed.
     pub fn why_step_failed(&self) -> Option<String> {
-        let is_skipped = self.active.as_ref()?.app.instances == 0;
-        let outcome = self
-            .step_outcome()
-            .filter(|_| self.is_step() && !is_skipped)?;
+        let active = self.active.as_ref()?;
+        let outcome = self.step_outcome()?;
+        let is_left = |run: &StepRun| active.last_config_change_at > run.order;
+        let is_reverted = outcome == StepOutcome::Failed
+            && active.run_order.is_none()
+            && self.step_run().is_some_and(is_left);
+        if !self.is_step() || active.app.instances == 0 || is_reverted {
+            return None;
+        }
         Some(format!(
             "In its last run, {}.",
             self.describe_failure(outcome)?

@@ -86,6 +86,8 @@ pub struct Shared {
     pub evacuations: Evacuations,
     pub named: NamedVolumes,
     pub step_holds: super::StepHolds,
+    /// The images whose tasks would fail until they are back from the place for backups.
+    pub restored_images: BTreeSet<crate::api::ImageId>,
 }
 
 impl Shared {
@@ -121,6 +123,7 @@ impl Shared {
             evacuations: Evacuations::default(),
             named: NamedVolumes::default(),
             step_holds: super::StepHolds::default(),
+            restored_images: BTreeSet::new(),
         }
     }
 

@@ -38,12 +38,19 @@ pub(super) struct Queued {
 }
 
 impl Service {
-    /// Whether all the app's secrets exist, and neither a [`super::DataHold`] nor a procedure keeps
-    /// it stopped.
+    /// Whether all the app's secrets and images exist, and neither a [`super::DataHold`] nor a
+    /// procedure keeps it stopped.
     pub(super) fn has_prerequisites(&self, shared: &Shared) -> bool {
         self.has_its_secrets(&shared.secrets)
+            && !self.awaits_image(shared)
             && self.data_hold.is_none()
             && self.held_by().is_none()
+    }
+
+    pub(super) fn awaits_image(&self, shared: &Shared) -> bool {
+        let missing = &shared.restored_images;
+        let mut images = self.active.iter().flat_map(|one| one.app.pinned_images());
+        !missing.is_empty() && images.any(|id| missing.contains(&id.canonical()))
     }
 
     /// Whether a new task may start now.

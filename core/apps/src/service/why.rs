@@ -86,7 +86,7 @@ impl Service {
             explanation.sentence = why;
         } else if let Some(why) = self.why_not_mounting(shared) {
             explanation.sentence = why;
-        } else if let Some(why) = self.why_no_secret(shared) {
+        } else if let Some(why) = self.why_unprepared(shared) {
             explanation.sentence = why;
         } else if !delay_left.is_zero() {
             explanation.sentence = self.why_delayed(delay_left);
@@ -120,7 +120,12 @@ impl Service {
         })
     }
 
-    pub fn why_no_secret(&self, shared: &Shared) -> Option<String> {
+    /// Names an image or a secret that the app's tasks wait for.
+    /// Names an image or a secret that the app's tasks wait for.
+    pub fn why_unprepared(&self, shared: &Shared) -> Option<String> {
+        if self.awaits_image(shared) {
+            return Some("Its image is being restored from the place for backups.".into());
+        }
         shared.secrets.why_waiting(self.secret_names())
     }
 

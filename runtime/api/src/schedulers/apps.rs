@@ -97,7 +97,8 @@ report! {
     #[cfg_attr(test, derive(schemars::JsonSchema))]
     #[serde(default)]
     pub struct LastRun {
-        /// `none`, `running`, `succeeded`, `failed` or `unknown`.
+        /// `none`, `running`, `succeeded`, `failed`, `unknown`, or `reverted` if a rollback has
+        /// left the version that failed.
         pub outcome: String => "outcome",
         /// The task that has the output.
         pub task_id: Option<String> => "taskId",
@@ -194,6 +195,7 @@ impl App {
                 "none" => "a step that has not run".into(),
                 "running" => "a step that runs".into(),
                 "unknown" => "a step whose outcome is unknown".into(),
+                "reverted" => "a step whose failed version was rolled back".into(),
                 outcome => format!("a step that has {outcome}"),
             };
         }

@@ -43,7 +43,7 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
     let listed: Releases = session.parsed(&body)?;
     if listed.items.is_empty() && flags.project.is_some() {
         let text = format!(
-            "{} has no release: `tepui run FILE` makes one",
+            "{} has no releases of its own: `tepui releases` lists the projects",
             listed.project
         );
         return Err(Failure::missing(session.shown(&text)));
@@ -161,7 +161,7 @@ fn show(session: &mut Session<'_, '_>, release: &Release, of: &Scheduler) -> Res
         .filter(|state| state != "adopted");
     add_all("their state", Vec::from_iter(open_jobs));
     add_all("changed since", release.changed_since.clone());
-    if release.version.is_some() && !release.is_current && !release.is_open() {
+    if release.state == "succeeded" && !release.is_current {
         let command = of.command("rollback", &release.project);
         facts.add("roll back", format!("{command} --to {number}"));
     }

@@ -145,10 +145,14 @@ impl Services {
                  work.{repeat}"
             )
         };
-        self.steps_since(members, since)
-            .take(10)
-            .map(hint)
-            .collect()
+        let mut hints = Vec::from_iter(self.steps_since(members, since).take(10).map(hint));
+        if target.state != ReleaseState::Succeeded {
+            hints.push(format!(
+                "Release {number} has not succeeded. {}",
+                target.why
+            ));
+        }
+        hints
     }
 
     /// Passes the jobs of a release that has succeeded to their scheduler.

@@ -384,7 +384,13 @@ impl Services {
                 let secrets = &self.shared.secrets;
                 let awaits_login = !before.has_apps && !secrets.has_all(&mut logins);
                 if !is_in_use && !may_work_later && !awaits_login {
-                    return Err(format!("The image {name} cannot be used: {why}"));
+                    let advice = match answer {
+                        Resolution::Denied(_) => "Check its name and the pull secret",
+                        Resolution::Unreachable(_) => "Try again, or use `tepui images push`",
+                        _ => "Check its name and its tag",
+                    };
+                    let why = why.trim_end_matches('.');
+                    return Err(format!("The image {name} cannot be used: {why}. {advice}."));
                 }
                 let outcome = match earlier {
                     Some(_) => "keeps its digest",

@@ -204,6 +204,35 @@ fn pushed_images_return_from_the_place_after_the_loss_of_all_hosts() {
 }
 
 #[test]
+fn tasks_wait_until_their_image_is_back_from_the_place() {
+    let mut site = Site::new(3);
+    site.ask_place(PlaceRequest::Set(Some("/mnt/place".into())));
+    site.push("shop/web", 1, &[], Some("v1"));
+    site.run(MINUTE);
+    site.down = site.disks.keys().cloned().collect();
+    site.restore();
+    let container = Container {
+        kind: ContainerKind::Mesos,
+        image: Some("tepui.internal/shop/web:v1".into()),
+        ..Container::default()
+    };
+    let web = App {
+        container: Some(container),
+        ..app("/shop/web", 1)
+    };
+    site.bench.deploy(&web);
+    let tasks = |site: &mut Site| {
+        site.bench.offer();
+        site.bench.services.app(&web.id).unwrap().tasks.len()
+    };
+    assert_eq!(tasks(&mut site), 0);
+    let why = site.bench.services.why(site.bench.now, &web.id).unwrap();
+    assert!(why.contains("being restored"), "{why}");
+    site.run(3 * SECOND);
+    assert_eq!(tasks(&mut site), 1);
+}
+
+#[test]
 fn the_place_loses_a_removed_image_only_while_it_is_this_clusters() {
     let mut site = Site::new(1);
     site.ask_place(PlaceRequest::Set(Some("/mnt/place".into())));

@@ -242,10 +242,15 @@ impl Wording<'_> {
         let Wording { change, part, plan } = *self;
         let [_, past] = self.verbs();
         let id = self.id();
+        let release = started.and_then(|one| one.release.as_ref());
+        let release = started.and_then(|one| one.release.as_ref());
         let mut done = match change {
             Change::PutApp { .. } if part.is_unchanged => format!("App {id} is unchanged."),
             Change::PutPod { .. } if part.is_unchanged => format!("Pod {id} is unchanged."),
             Change::PutGroup { .. } if part.is_unchanged => format!("Group {id} is unchanged."),
+            Change::RollbackProject { project, .. } if release.is_some_and(|one| !one.is_new) => {
+                format!("{project} already has the definitions of that release.")
+            }
             _ => format!("{past} {}.", self.object()),
         };
         if let Some(paused) = self.pause_text().or_else(|| self.paused_promotion_text()) {
@@ -259,7 +264,7 @@ impl Wording<'_> {
             done,
             deployment: awaited.map(|one| one.deployment.clone()),
             version: started.and_then(Started::known_version),
-            release: started.and_then(|one| one.release.clone()),
+            release: release.cloned(),
             apps: self.awaited_apps(),
             data: described.data,
             failed_before: part.failed_before.as_ref().map(FailedDeployment::text),

@@ -113,7 +113,10 @@ impl Follower<'_> {
 }
 
 fn fetching(release: &Release) -> Option<Progress<'_>> {
-    let text = "Fetching the new images. Nothing stops until hosts have them.";
+    let text = match release.restores {
+        Some(_) => "Checking that the hosts have its images.",
+        None => "Fetching the new images. Nothing stops until hosts have them.",
+    };
     (release.state == "fetching").then_some((text, release.why.as_deref()))
 }
 
@@ -165,7 +168,13 @@ pub fn wait(
             done.version = None;
             continue;
         }
-        result?;
+        if let Err(mut failure) = result {
+            if release.state == "rolled back" {
+                let (number, project) = (release.number, session.shown(&release.project));
+                failure.message += &format!("\nRelease {number} of {project} was rolled back.");
+            }
+            return Err(failure);
+        }
         return match release.state.as_str() {
             "succeeded" if release.jobs_state.is_some() => {
                 follower.await_jobs(session).map(|()| None)

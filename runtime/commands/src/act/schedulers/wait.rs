@@ -420,7 +420,9 @@ fn outcome(
             }
             _ => code = code::REVERTED,
         }
-        text += &format!(" Now {}.", app.summary());
+        if app.progress.step.is_none() {
+            text += &format!(" Now {}.", app.summary());
+        }
     }
     let cause = failed_deployment.failed_in.as_deref().unwrap_or(name);
     let see = of.command("apps", cause);

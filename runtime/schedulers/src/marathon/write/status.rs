@@ -360,6 +360,7 @@ fn last_run(view: &AppView) -> LastRun {
         None if run.is_none() => "none",
         None => "running",
         Some(StepOutcome::Succeeded) => "succeeded",
+        Some(StepOutcome::Failed) if view.completed > 0 => "reverted",
         Some(StepOutcome::Failed) => "failed",
         Some(StepOutcome::Unknown) => "unknown",
     };

@@ -25,6 +25,12 @@ fn a_failed_migration_returns_every_app_to_the_last_good_release() {
         assert!(release.why.contains(MIGRATE), "{}", release.why);
         let note = "The step /shop/migrate has run, and its work is not undone.";
         assert_eq!(release.notes, [note]);
+        let step = shop.services().app(&path(MIGRATE)).unwrap();
+        assert_eq!(
+            step.needed_tasks(),
+            0,
+            "the step must not count as degraded"
+        );
     }
     assert_eq!(shop.migrations, [1, 2, 3]);
     let current = shop.services().current_release(&path("/shop"));
