@@ -307,8 +307,8 @@ impl Services {
             .or_else(|| data_wait().map(|wait| wait.text))
             .or_else(|| self.why_unplaced(now, id))
             .or_else(|| entry().map(|entry| entry.explanation.sentence))
-            // Check for a missing secret or image separately, because a rolling update that must kill a task
-            // before it can launch one has no entry in the launch queue.
+            // Check for a missing secret or image separately, because a rolling update that must
+            // kill a task before it can launch one has no entry in the launch queue.
             .or_else(|| service.action().and(service.why_unprepared(&self.shared)))
             .or_else(|| service.why_not_mounting(&self.shared))
             .or_else(|| service.why_undersized())

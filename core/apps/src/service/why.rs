@@ -121,7 +121,6 @@ impl Service {
     }
 
     /// Names an image or a secret that the app's tasks wait for.
-    /// Names an image or a secret that the app's tasks wait for.
     pub fn why_unprepared(&self, shared: &Shared) -> Option<String> {
         if self.awaits_image(shared) {
             return Some("Its image is being restored from the place for backups.".into());

@@ -220,7 +220,7 @@ fn tasks_wait_until_their_image_is_back_from_the_place() {
         container: Some(container),
         ..app("/shop/web", 1)
     };
-    site.bench.deploy(&web);
+    site.bench.change(put(&web));
     let tasks = |site: &mut Site| {
         site.bench.offer();
         site.bench.services.app(&web.id).unwrap().tasks.len()

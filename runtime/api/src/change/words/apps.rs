@@ -243,7 +243,6 @@ impl Wording<'_> {
         let [_, past] = self.verbs();
         let id = self.id();
         let release = started.and_then(|one| one.release.as_ref());
-        let release = started.and_then(|one| one.release.as_ref());
         let mut done = match change {
             Change::PutApp { .. } if part.is_unchanged => format!("App {id} is unchanged."),
             Change::PutPod { .. } if part.is_unchanged => format!("Pod {id} is unchanged."),

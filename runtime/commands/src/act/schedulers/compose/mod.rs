@@ -440,7 +440,7 @@ fn say_services(
             text += ", a step";
         }
         if app["upgradeStrategy"]["minimumHealthCapacity"] == 0.0 {
-            text += ", down while it is replaced";
+            text += ", down whenever it is replaced";
         }
         if let Some(job) = project.job_index(index) {
             let [name, schedule] = ["name", "schedule"].map(|key| project.jobs.setting(job, key));
