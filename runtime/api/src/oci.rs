@@ -1,5 +1,5 @@
-//! The names, manifests and errors of the OCI distribution API, which masters serve at `/v2/` and
-//! `tepui images push` calls.
+//! The names, manifests and errors of the OCI distribution API, which masters serve at [`ROOT`]
+//! and `tepui images push` calls.
 
 use crate::query::start;
 use crate::schedulers::images::{Blob, REFERENCES_MAX, Reference};
@@ -8,6 +8,9 @@ use std::collections::BTreeSet;
 use std::fmt;
 use tepui_core::access::{CLUSTER_REGISTRY, ImageName};
 use tepui_security::bytes::{digest, hex};
+
+/// The path of the API, without the slash at its end, which the server removes.
+pub const ROOT: &str = "/v2";
 
 /// The maximum size of a manifest. The specification expects registries to accept this much.
 pub const MANIFEST_BYTES_MAX: usize = 4 << 20;

@@ -4,7 +4,7 @@ pub use tepui_http::secure::key_digest as digest;
 
 use ring::rand::{SecureRandom, SystemRandom};
 
-/// Bytes that nobody can guess.
+/// Bytes that cannot be guessed.
 #[must_use]
 pub fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];

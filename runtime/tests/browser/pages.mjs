@@ -93,7 +93,7 @@ async function addresses() {
 /** Data, the stream, and a second name of the overview. */
 const NO_PAGES = ["overview", "faults", "events", "map", "map/agent", "tasks/*/*/download", "act",
   "sandboxes", "usage/*", "network", "balancers", "domains", "acme", "backup-place", "volumes",
-  "backups", "operations/*/data"];
+  "backups", "images", "operations/*/data"];
 
 /** These need a secure cluster, so `access.mjs` opens them. */
 const SECURE_PAGES = ["secrets/delete", "principals/add", "principals/delete", "tokens/add",

@@ -26,8 +26,8 @@ pub struct ImageRefusal {
 /// The kinds of [`ImageRefusal`]. Each has an error code in the OCI API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ImageCause {
-    /// The caller may not deploy the repository's path. This is checked first, so that nobody
-    /// learns what another team has.
+    /// The caller may not deploy the repository's path. This is checked first, so that no
+    /// caller learns what another team has.
     Denied,
     /// The repository's name cannot be the id of an app.
     InvalidName,

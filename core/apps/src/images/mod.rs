@@ -352,7 +352,7 @@ impl Images {
     }
 
     /// Checks that the agents' lists match the records, and that each tag has its image.
-    pub fn check(&self) -> Result<(), String> {
+    pub(crate) fn check(&self) -> Result<(), String> {
         let mut copies = 0;
         for (id, image) in &self.images {
             let record = &image.record;

@@ -58,7 +58,7 @@ impl Images {
         if let Some(login) = &asked.credentials {
             sources.credentials = Some(Credentials::parse(login.config.as_bytes())?);
         }
-        // Anybody can write a digest into a name, and the store has the images of all teams.
+        // Any user can write a digest into a name, and the store has the images of all teams.
         let is_kept = reference.is_pushed() || !asked.sources.is_empty();
         sources.is_permitted = asked.digest.is_some() && is_kept;
         sources.keeps_blobs = true;

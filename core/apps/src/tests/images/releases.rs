@@ -265,7 +265,7 @@ impl Shop {
         }
     }
 
-    /// Ends the task of a step with the command [`FAILS`].
+    /// Makes the step with the command [`FAILS`] fail.
     fn fail_migration(&mut self) {
         let task = self.site.bench.task_ids(MIGRATE).remove(0);
         self.site.bench.report(&task, TaskState::Failed);

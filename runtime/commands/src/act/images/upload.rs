@@ -138,7 +138,7 @@ async fn reported(
 #[derive(Clone)]
 struct Registry {
     address: String,
-    /// Such as `/v2/shop/web`.
+    /// The path of the repository in the API.
     path: String,
     progress: Arc<Progress>,
 }
@@ -171,7 +171,7 @@ impl Registry {
             .map_err(unreachable)?;
         Ok(Registry {
             address,
-            path: format!("/v2/{repository}"),
+            path: format!("{}/{repository}", tepui_api::oci::ROOT),
             progress,
         })
     }

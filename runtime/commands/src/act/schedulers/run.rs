@@ -269,7 +269,7 @@ fn record_jobs(session: &mut Session<'_, '_>, first: &Change, common: &Common) {
         framework: None,
         ..common.of.clone()
     };
-    // The jobs are deployed, and neither the cluster nor the user need have anything to do with apps.
+    // The jobs are deployed, and the cluster may have no app scheduler that the user may call.
     let recorded = flow::send::<Done>(session, &Change::PutRelease { project }, &of, options);
     if let Err(failure) = recorded
         && is_wanted

@@ -24,15 +24,12 @@ use axum::routing::any;
 use problem::Problem;
 use std::time::Duration;
 use streams::Metered;
-use tepui_api::oci::{self, Code};
+use tepui_api::oci::{self, Code, ROOT};
 use tepui_core::access::{Action, Object};
 use tepui_http::secure::Expect;
 use tepui_http::server::{Parameters, Routes, unescaped};
 use tepui_process::access::Caller;
 use tepui_process::http::client::USER;
-
-/// The server has removed the slash from the end of each path.
-const ROOT: &str = "/v2";
 
 const CONTENT_DIGEST: HeaderName = HeaderName::from_static("docker-content-digest");
 
