@@ -10,11 +10,12 @@ client=current
 place=s3:https://s3.example/bucket/prod
 settings+=' --set agent.insecure_registries=registry.example:5000'
 
-# prepare TEPUI: call it before hosts_up.
+# prepare TEPUI [PACKAGE]..: call it before hosts_up.
 prepare() {
   weed=$(command -v "${WEED:-weed}") || fail 'install SeaweedFS, or set WEED: see setup.sh'
   weed=$(realpath "$weed")
   hosts_root postgresql-15 gosu docker-registry jq openssl restic
+  [ $# = 1 ] || hosts_root "${@:2}"
   [ -n "${HOSTS_DIR:-}" ] || return 0
   package current "$1"
   mask_postgres
