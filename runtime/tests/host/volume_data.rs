@@ -85,6 +85,10 @@ fn app(id: &str, image: &str, line: &str) -> Value {
 
 /// An image that starts as root. [`DATA`] has the mode 1777 and one file, which belong to user 999.
 fn database_image(registry: &Registry) -> String {
+    registry.push(&database(), "lib/database:1", &[])
+}
+
+fn database() -> Builder {
     let data = tempfile::tempdir().unwrap();
     let file = data.path().join("settings");
     fs::write(&file, "of the image").unwrap();
@@ -97,8 +101,8 @@ fn database_image(registry: &Registry) -> String {
         .insert(programs().path(), "/bin")
         .insert(data.path(), DATA)
         .write("/etc/passwd", "postgres:x:999:999::/:/bin/sh\n")
-        .configure(&["--config.volume", DATA, "--config.volume", "/logs"]);
-    registry.push(&builder, "lib/database:1", &[])
+        .configure(&["--config.volume", DATA]);
+    builder
 }
 
 /// The owners of files in `directory`, as the container sees them.

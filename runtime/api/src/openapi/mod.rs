@@ -88,7 +88,8 @@ fn path_template(route: &Route) -> String {
 fn tag(path: &str) -> &'static str {
     match path.split('/').next().unwrap_or_default() {
         "tasks" | "sandboxes" => "tasks",
-        "apps" | "usage" | "log" | "deployments" | "volumes" | "backups" | "images" => "apps",
+        "apps" | "usage" | "log" | "deployments" | "volumes" | "backups" | "images"
+        | "releases" => "apps",
         "jobs" | "calendar" | "graph" | "queue" => "jobs",
         "secrets" | "principals" | "tokens" | "audit" => "access",
         "operations" => "operations",

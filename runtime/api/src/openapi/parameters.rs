@@ -53,6 +53,8 @@ fn schema(path: &str, name: &str) -> Value {
         _ if is_amount => json!({ "type": "number", "minimum": 0 }),
         (_, "limit" | "offset" | "length" | "count" | "index" | "instances")
         | ("tasks/*/*/download", "from")
+        | ("releases", "number" | "since")
+        | ("change", "to")
         | ("next-change", _) => json!({ "type": "integer", "format": "int64", "minimum": 0 }),
         (_, "definitions" | "balancers" | "changes" | "notices" | "brief" | "wipe" | "early") => {
             json!({ "type": "boolean" })
@@ -89,6 +91,9 @@ fn of_view(path: &str, name: &str) -> &'static str {
         ("sandboxes", "name") => "The name of the app or job, or the id of the task.",
         ("backups", "name") => "Lists only the backups of this app or named volume.",
         ("images", "group") => "Lists only the images of this group or app, such as `/shop`.",
+        ("releases", "project") => "A project, such as `/shop`, or a group around projects.",
+        ("releases", "number") => "Lists only the release with this number.",
+        ("releases", "since") => "The number of the release from which the differences count.",
         ("map", "group") | (_, "by") => "Groups by `zone`, `region` or an attribute's name.",
         ("map/agent", "group") => "The group's name.",
         (_, "index") => "The agent's position in the group's `cells`, from 0.",

@@ -61,6 +61,8 @@ pub fn tepui() -> Command {
     command.env("TEPUI_GC_DISK_HEADROOM", "0");
     // Allow tasks to run as root, which the test frameworks use, and as no other user of the host.
     command.env("TEPUI_TASK_USERS", "root");
+    // A release looks its images up, and no test may ask a public registry.
+    command.env("TEPUI_DOCKER_REGISTRY", "http://127.0.0.1:1");
     command.stdin(Stdio::null());
     command
 }

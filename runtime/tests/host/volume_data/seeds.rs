@@ -1,6 +1,6 @@
 //! A new volume starts with the owner, mode and files of the image's directory.
 
-use super::{DATA, Site, app, database_image, owners, until_exists};
+use super::{DATA, Site, app, database, database_image, owners, until_exists};
 use crate::images::{image, is_possible};
 use crate::installed::Registry;
 use crate::support::cluster::Cluster;
@@ -20,6 +20,13 @@ fn assert_seeded(directory: &Path) {
     assert_eq!(text.unwrap(), "of the image");
 }
 
+/// An image with a second `VOLUME`, at `/logs`.
+fn with_logs(registry: &Registry) -> String {
+    let builder = database();
+    builder.configure(&["--config.volume", "/logs"]);
+    registry.push(&builder, "lib/database:2", &[])
+}
+
 #[track_caller]
 fn assert_warns_of_logs(output: &str) {
     assert!(output.contains("declares /logs as a VOLUME"), "{output}");
@@ -34,13 +41,19 @@ fn a_new_volume_is_filled_from_the_image_once() {
     let registry = Registry::start();
     let database = database_image(&registry);
     let site = Site::of(Cluster::pair(&[], &["--containerizers=mesos"]));
-    let mut app = app("/db", &database, "true");
+    let mut app = app("/db", &with_logs(&registry), "true");
+    let path = site.cluster.path("refused.json");
+    fs::write(&path, app.to_string()).unwrap();
+    let refused = site.cluster.run(0, &["run", path.to_str().unwrap()]);
+    let why = String::from_utf8(refused.stderr).unwrap();
+    assert!(why.contains("Mount a volume at /logs"), "{why}");
+    app["tmpfs"] = json!(["/logs"]);
     // Neither the first start nor a later one gives the image's files to this user.
     app["user"] = json!("7");
     let output = site.deploy(&app);
     let directory = site.directory("/db");
     assert_seeded(&directory);
-    assert_warns_of_logs(&output);
+    assert!(!output.contains("declares"), "{output}");
 
     fs::remove_file(directory.join("settings")).unwrap();
     site.says(&["restart", "/db", "--yes"]);
@@ -66,14 +79,13 @@ fn a_new_volume_is_filled_from_the_image_once() {
         })
     };
     let line = format!("busybox su postgres -c 'busybox mkdir -p {DATA}/18/docker'");
-    let output = site.deploy(&json!({
+    site.deploy(&json!({
         "id": "/pod", "volumes": [{ "name": "data", "persistent": { "size": 16 } }],
         "containers": [
             container("sidecar", &image(&registry), "true"),
             container("db", &database, &line),
         ],
     }));
-    assert_warns_of_logs(&output);
     let directory = site.directory("/pod");
     until_exists(&directory.join("18/docker"));
     site.says(&["restart", "/pod", "--yes"]);
@@ -94,7 +106,7 @@ fn docker_engine_fills_a_new_volume_too() {
         { "containerPath": "data", "mode": "RW", "persistent": { "size": 16 } },
         { "containerPath": DATA, "mode": "RW", "hostPath": "data" },
     ]);
-    let docker = json!({ "image": database_image(&registry) });
+    let docker = json!({ "image": with_logs(&registry) });
     let output = site.deploy(&json!({
         "id": "/db", "cpus": 0.1, "mem": 32, "cmd": "exec sleep 600",
         "container": { "type": "DOCKER", "docker": docker, "volumes": volumes },

@@ -376,8 +376,11 @@ impl Services {
                 let may_work_later = match answer {
                     // Only a task has the logins that it fetches.
                     Resolution::Denied(_) => apps.iter().any(|app| !app.fetch.is_empty()),
-                    // The first deployment stops nothing.
-                    Resolution::Unreachable(_) => !before.has_apps,
+                    // Neither a first deployment nor apps without instances stop anything.
+                    Resolution::Unreachable(_) => {
+                        let is_idle = |app: &&App| app.most_instances() == 0 && !app.every_agent;
+                        !before.has_apps || (!apps.is_empty() && apps.iter().all(is_idle))
+                    }
                     _ => false,
                 };
                 let mut logins = used.login.iter().map(String::as_str);
