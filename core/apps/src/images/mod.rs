@@ -110,6 +110,8 @@ pub struct Images {
     touched: BTreeSet<ImageId>,
     /// The images that wait for a further host.
     lacking: BTreeSet<ImageId>,
+    /// The images that may be waiting for their restore from the place for backups.
+    restoring: BTreeSet<ImageId>,
     search: assignment::Search,
     place: place::PlaceState,
     collect_at: Option<Time>,
@@ -350,7 +352,7 @@ impl Images {
     }
 
     /// Checks that the agents' lists match the records, and that each tag has its image.
-    pub fn check(&self) -> Result<(), String> {
+    pub(crate) fn check(&self) -> Result<(), String> {
         let mut copies = 0;
         for (id, image) in &self.images {
             let record = &image.record;

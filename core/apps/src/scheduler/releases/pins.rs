@@ -376,15 +376,24 @@ impl Services {
                 let may_work_later = match answer {
                     // Only a task has the logins that it fetches.
                     Resolution::Denied(_) => apps.iter().any(|app| !app.fetch.is_empty()),
-                    // The first deployment stops nothing.
-                    Resolution::Unreachable(_) => !before.has_apps,
+                    // Neither a first deployment nor apps without instances stop anything.
+                    Resolution::Unreachable(_) => {
+                        let is_idle = |app: &&App| app.most_instances() == 0 && !app.every_agent;
+                        !before.has_apps || (!apps.is_empty() && apps.iter().all(is_idle))
+                    }
                     _ => false,
                 };
                 let mut logins = used.login.iter().map(String::as_str);
                 let secrets = &self.shared.secrets;
                 let awaits_login = !before.has_apps && !secrets.has_all(&mut logins);
                 if !is_in_use && !may_work_later && !awaits_login {
-                    return Err(format!("The image {name} cannot be used: {why}"));
+                    let advice = match answer {
+                        Resolution::Denied(_) => "Check its name and the pull secret",
+                        Resolution::Unreachable(_) => "Try again, or use `tepui images push`",
+                        _ => "Check its name and its tag",
+                    };
+                    let why = why.trim_end_matches('.');
+                    return Err(format!("The image {name} cannot be used: {why}. {advice}."));
                 }
                 let outcome = match earlier {
                     Some(_) => "keeps its digest",
