@@ -129,8 +129,8 @@ impl FieldCache {
     }
 }
 
-/// Whether the scheduler of apps reads the value of this label to find conflicts of domains and
-/// invalid routes. These labels have no secrets, unlike marathon-lb's templates and passwords.
+/// Whether the scheduler of apps reads the value of this label, as it does to find conflicts of
+/// domains. These labels have no secrets, unlike marathon-lb's templates and passwords.
 #[inline]
 pub fn is_read_by_scheduler(key: &str) -> bool {
     const SUFFIXES: [&str; 9] = [
@@ -145,7 +145,7 @@ pub fn is_read_by_scheduler(key: &str) -> bool {
         "VHOST",
     ];
     let Some(rest) = key.strip_prefix("HAPROXY_") else {
-        return false;
+        return key == "TEPUI_PULL_POLICY";
     };
     let parts = rest.split_once('_');
     parts.is_some_and(|(index, suffix)| index.parse::<u16>().is_ok() && SUFFIXES.contains(&suffix))

@@ -357,7 +357,8 @@ impl<'a> ser::Serializer for &'a mut Packer {
         serialize_char(to, value: char) to.number(value.into());
         serialize_bytes(to, value: &[u8]) to.placeholder(value);
         serialize_str(to, value: &str) match to.hidden {
-            Hidden::Nothing => to.plain(value.as_bytes()),
+            // A digest in text is an image's, which the scheduler compares with names.
+            Hidden::Nothing | Hidden::Digests => to.plain(value.as_bytes()),
             Hidden::Derived => to.placeholder(value.as_bytes()),
             _ => to.hidden_text(value),
         };

@@ -75,6 +75,8 @@ impl Site {
             "--mesos_role=services",
             "--task_drain_time=0",
             "--task_min_uptime=0",
+            "--recording_size=16MB",
+            &format!("--recording_dir={}", host.path("recording").display()),
         ];
         Site {
             service: host.service(&fast),

@@ -158,6 +158,8 @@ fn of_change(name: &str) -> &'static str {
         "volumes" => "The ids of volumes, separated by commas.",
         "group" => "The group's id.",
         "submission" => "The submission's id.",
+        "project" => "For `rollback-project`: the project.",
+        "to" => "For `rollback-project`: the number of the release.",
         "wipe" => "For `destroy`: whether to delete the app's volumes now.",
         "early" => "For `promote`: whether to promote canaries that are not ready.",
         "instances" => "For `scale`: the number of instances.",

@@ -274,7 +274,7 @@ routes! {
     /// Previews a change of an app or job. Also requires the change's permission.
     preview_change = Get "change" [
         do, framework, app, job, version, deployment, volumes, submission, group, wipe, early,
-        instances, definition
+        instances, definition, project, to
     ]:
         ViewCluster on All => change::preview -> Changed;
     /// Applies or previews a change of an app or job. Also requires its permission.

@@ -149,6 +149,9 @@ fn a_project_ends_on_one_release() {
     assert!(shop.tepui("releases /shop 1", 0).contains("first"));
     let page = http_get(site.host.master(), "/ui/releases?project=/shop").unwrap();
     assert!(String::from_utf8(page).unwrap().contains("Rollback to 1."));
+    let recording = site.host.path("recording");
+    let replay = tepui().args(["sim", "replay"]).arg(recording).output();
+    assert!(replay.as_ref().unwrap().status.success(), "{replay:?}");
 }
 
 fn a_declared_volume_is_kept(site: &Site, image: &str) {
