@@ -12,7 +12,6 @@ use std::time::Duration;
 use tepui_apps::{
     App, AppChange, Change, Config, Force, Intent, Mode, PathId, Request, Services, Tls,
 };
-use tepui_core::access::ImageName;
 use tepui_core::resources::Role;
 use tepui_core::scheduler::replicated::{Replicated, Step};
 use tepui_core::words::counted;
@@ -36,17 +35,6 @@ const VOLUME_TIMEOUT: Duration = Duration::from_secs(600);
 /// Lists each field that Marathon's API cannot parse. The scheduler's own rules are not checked.
 pub fn apps(json: &Value) -> Result<Vec<App>, DefinitionError> {
     tepui_formats::apps(json).map_err(|error| DefinitionError::InvalidApp(error.to_string()))
-}
-
-/// The scheduler refuses an image that was never pushed to its cluster, and a scenario pushes none.
-fn rename_pushed_images(app: &mut App) {
-    let own = app.container.iter_mut().map(|one| &mut one.image);
-    let members = app.pod.iter_mut().flat_map(|pod| &mut pod.containers);
-    for name in own.chain(members.map(|one| &mut one.image)).flatten() {
-        if ImageName::of(name).cluster_path().is_some() {
-            name.insert_str(0, "simulated.");
-        }
-    }
 }
 
 /// Reads and validates the definitions of one scenario, in the order in which they are listed.
@@ -121,7 +109,6 @@ impl Reader {
                 )
             }));
             hints.extend(unmodelled::of_app(app, self.has_balancers));
-            rename_pushed_images(app);
             ids.push(app.id.clone());
             self.names.push(app.id.to_string());
             self.uses_network |= app.network.is_cluster();

@@ -91,7 +91,7 @@ impl Services {
         }
         if let Some(order) = &intent.release {
             if intent.changes.is_empty() {
-                needed.push(Denial::Update(order.project.clone()));
+                needed.push(self.denial_of_project(&order.project));
             }
             // To take an image is to read it, which takes the permission to deploy it.
             if let Some((source, _)) = &order.images_from

@@ -89,6 +89,7 @@ impl Releases {
 /// One stored version of a project.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "ProjectRelease"))]
 pub struct Release {
     pub project: String,
     pub number: u32,

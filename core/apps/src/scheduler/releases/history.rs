@@ -108,8 +108,27 @@ impl Services {
             );
             return Err(Error::invalid("/", message));
         }
+        // A list of apps has no group that would remove them.
+        for id in self.created_since(release) {
+            draft.delete_app(id)?;
+        }
         draft.restore(&definitions, &release.groups);
         Ok(())
+    }
+
+    /// The apps that later releases of the same file have created.
+    fn created_since(&self, release: &Release) -> BTreeSet<&PathId> {
+        let all = self.releases.of(&release.project).iter();
+        let later = all.filter(|one| one.number > release.number && one.overlaps(release));
+        let is_new = |id: &&PathId| {
+            let versions = self.catalog.app_versions(id).unwrap_or_default();
+            // A full history may have lost the app's first version.
+            release.member(id).is_none()
+                && versions.first().copied() > release.version
+                && versions.len() < self.shared.config.versions_max
+        };
+        let members = later.flat_map(|one| &one.members).map(|(id, _)| id);
+        members.filter(is_new).collect()
     }
 
     /// Those of `steps` that were launched for a change at or after `version`.

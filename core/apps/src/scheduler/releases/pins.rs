@@ -286,7 +286,7 @@ impl Services {
             ..Pinning::default()
         };
         if intent.release.is_none() && !matches!(intent.pulls, Pulls::Resolved(_)) {
-            self.pin_pushed(&intent.changes, &mut pinning)?;
+            self.pin_pushed(intent, &mut pinning)?;
             return Ok(pinning);
         }
         let answers = match &intent.pulls {
@@ -435,15 +435,20 @@ impl Services {
     }
 
     /// Gives the pushed images of changes that are no release the digests that their tags have.
-    fn pin_pushed(&self, changes: &[Change], pinning: &mut Pinning) -> Result<(), Error> {
+    fn pin_pushed(&self, intent: &Intent, pinning: &mut Pinning) -> Result<(), Error> {
+        let changes = &intent.changes;
         for app in changes.iter().flat_map(Change::apps) {
             let before = self.stored_app(&app.id);
             let mut pins = before.map(|one| one.pins.clone()).unwrap_or_default();
             let mut uses = app.image_uses();
             uses.retain(|used| is_pushed(used) && !pins.contains_key(&used.name));
             for used in &uses {
-                let refusal = |message| Error::invalid(path_of(changes, &app.id), message);
-                let found = self.decided(used, &[app], None).map_err(refusal)?;
+                let found = match self.decided(used, &[app], None) {
+                    // Predictions and scenarios have no images.
+                    Err(_) if matches!(intent.pulls, Pulls::Kept) => continue,
+                    Err(why) => return Err(Error::invalid(path_of(changes, &app.id), why)),
+                    Ok(found) => found,
+                };
                 let is_unchanged = before.is_some_and(|one| one.image_uses().contains(used));
                 if !app.always_pulls() && !is_unchanged {
                     pins.extend(found.map(|id| (used.name.clone(), id.digest)));

@@ -171,7 +171,7 @@ impl Registry {
             .map_err(unreachable)?;
         Ok(Registry {
             address,
-            path: format!("{}/{repository}", tepui_api::oci::ROOT),
+            path: format!("{}/{repository}", oci::ROOT),
             progress,
         })
     }

@@ -227,6 +227,13 @@ pub fn rollback(session: &mut Session<'_, '_>, flags: &Rollback) -> Result<(), F
     let path = flags.of.common.of.path("apps", &app);
     let mut common = flags.data.added_to(&flags.of.common);
     let to = flags.earlier.as_ref().and_then(|text| text.parse().ok());
+    // A team's pattern, such as `/shop/%`, does not cover an app with its project's id.
+    let may_be_project = |failure: &Failure| {
+        matches!(
+            failure.cause,
+            Some(ErrorCode::NotFound | ErrorCode::PermissionDenied)
+        )
+    };
     let view: AppDetail = match session.view(&path) {
         Ok(view) if to.is_none() && flags.message.is_none() => view,
         Ok(_) if to.is_none() && flags.earlier.is_some() => {
@@ -234,7 +241,7 @@ pub fn rollback(session: &mut Session<'_, '_>, flags: &Rollback) -> Result<(), F
                 "--message needs a release, and not a version",
             ));
         }
-        Err(failure) if failure.cause != Some(ErrorCode::NotFound) => return Err(failure),
+        Err(failure) if !may_be_project(&failure) => return Err(failure),
         Err(failure) if to.is_none() && flags.earlier.is_some() => return Err(failure),
         _ => {
             common.release = Some(release::with_message(flags.message.as_deref()));

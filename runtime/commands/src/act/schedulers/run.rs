@@ -272,9 +272,10 @@ fn record_jobs(session: &mut Session<'_, '_>, first: &Change, common: &Common) {
     // The jobs are deployed, and the cluster may have no app scheduler that the user may call.
     let recorded = flow::send::<Done>(session, &Change::PutRelease { project }, &of, options);
     if let Err(failure) = recorded
-        && is_wanted
+        && (is_wanted || failure.cause == Some(ErrorCode::PermissionDenied))
     {
-        session.hint(format_args!("No release was made: {}", failure.message));
+        let why = failure.message.trim_end_matches('.');
+        session.hint(format_args!("No release was made: {why}. See --project."));
     }
 }
 

@@ -140,6 +140,33 @@ fn removing_the_only_app_forgets_its_project() {
 }
 
 #[test]
+fn the_rollback_of_a_list_removes_only_the_apps_that_it_has_created_since() {
+    let list = |ids: &[&str]| Intent {
+        changes: Vec::from_iter(ids.iter().map(|id| put(&running(id, "shop:1")))),
+        ..file(&[])
+    };
+    let mut shop = Shop::new();
+    shop.deploy(Intent::of(put(&running(DB, "shop:1")), false));
+    shop.deploy(list(&[WEB]));
+    shop.deploy(list(&[WEB, WORKER, DB]));
+    shop.deploy(rollback(1));
+    let exists = |id| shop.services().app(&path(id)).is_some();
+    assert_eq!([WEB, WORKER, DB].map(exists), [true, false, true]);
+}
+
+#[test]
+fn only_a_prediction_accepts_an_image_that_was_never_pushed() {
+    let mut shop = Shop::new();
+    let predicted = Intent::of(put(&running(WEB, "tepui.internal/shop/web:1")), false);
+    let of_marathon = Intent {
+        pulls: Pulls::Forced,
+        ..predicted.clone()
+    };
+    shop.refuses(of_marathon, "has no image");
+    shop.apply(predicted);
+}
+
+#[test]
 fn jobs_are_handed_over_when_their_release_has_succeeded() {
     let version = |image: &str| with_jobs(file(&project(image)), &["report"], image);
     let digests = |shop: &Shop| {

@@ -120,7 +120,11 @@ impl Facts {
                 (Some(old), Some(new)) if old.app == new.app => return None,
                 (Some(old), Some(new)) => versions::between(old, new),
                 (None, _) => "added".into(),
-                (_, None) => "removed".into(),
+                (_, None) if self.release.groups.iter().any(|one| one.id.contains(id)) => {
+                    "removed".into()
+                }
+                // Only a group removes the apps that it leaves out.
+                (_, None) => "not in this release".into(),
             };
             let name = id.to_string();
             Some(Difference { name, text })
