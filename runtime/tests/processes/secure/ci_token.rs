@@ -58,6 +58,13 @@ fn a_token_for_ci_deploys_but_destroys_no_data_and_sets_no_secret() {
     says(ci(), &format!("run {second} --yes"));
     says(ci(), "rollback /shop/web --yes");
     says(ci(), "scale /shop/web 2 --yes");
+    for label in ["one", "two"] {
+        web["labels"] = json!({ "release": label });
+        let path = file(&cluster, "web.json", &web);
+        says(ci(), &format!("run {path} --yes --project /shop"));
+    }
+    says(ci(), "rollback /shop --yes");
+    assert!(says(ci(), "releases /shop").contains("Rollback to"));
     says(ci(), "destroy /shop/web --yes");
     let db = file(&cluster, "db.json", database());
     says(ci(), &format!("run {db}"));
