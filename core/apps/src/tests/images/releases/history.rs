@@ -146,7 +146,7 @@ fn the_rollback_of_a_list_removes_only_the_apps_that_it_has_created_since() {
         ..file(&[])
     };
     let mut shop = Shop::new();
-    shop.deploy(Intent::of(put(&running(DB, "shop:1")), false));
+    shop.submit(Intent::of(put(&running(DB, "shop:1")), false));
     shop.deploy(list(&[WEB]));
     shop.deploy(list(&[WEB, WORKER, DB]));
     shop.deploy(rollback(1));
