@@ -179,7 +179,9 @@ impl Services {
             };
             let Some(plan) = self.deployments.plan_locking(id) else {
                 let is_step = service.active().is_some_and(|one| one.app.is_step());
-                if service.has_outdated_tasks() && !is_step {
+                // A cancelled or failed release may have left a version that keeps crashing.
+                let is_unproven = !proposal.is_empty() && service.has_never_served();
+                if (service.has_outdated_tasks() || is_unproven) && !is_step {
                     behind.insert((*id).clone());
                 }
                 continue;

@@ -45,6 +45,11 @@ impl Service {
         unproven
     }
 
+    /// Whether the app lacks ready tasks, and its active configuration has never had one.
+    pub fn has_never_served(&self) -> bool {
+        self.unproven_index().is_some() && self.new_ready_count() < self.wanted()
+    }
+
     /// Marks the active configuration as proven if one of its tasks shows that it works. The caller
     /// must store the service.
     pub(super) fn review_active_config(&mut self, now: Now, config: &Config) {

@@ -200,6 +200,9 @@ impl Services {
                 (None, Some(new)) if is_automatic && is_reached && new.app.is_resident() => {
                     continue;
                 }
+                // An unfinished rollback has left an unproven version with the good definition.
+                // The last one that has run may be that of a failed release.
+                (Some(before), Some(_)) if self.is_good(before, good) => {}
                 (Some(before), Some(_)) if !before.app.is_step() && before.app.instances > 0 => {
                     match self.apps_for_deployments().last_good_version(&target, now) {
                         Some(last_good) => target.before = Some(last_good),
@@ -212,6 +215,19 @@ impl Services {
             targets.push(target);
         }
         Some(targets)
+    }
+
+    /// Whether `definition` is that of the release `good`, and has not failed since.
+    fn is_good(&self, definition: &Definition, good: &Release) -> bool {
+        let id = &definition.app.id;
+        let own = good
+            .member(id)
+            .and_then(|version| self.catalog.archive.get(id, version));
+        own.zip(self.services.get(id))
+            .is_some_and(|(own, service)| {
+                own.app.differs_only_in_instances(&definition.app)
+                    && !service.distrusted().contains(&own.last_config_change_at)
+            })
     }
 
     /// The version of an app from before the `unsuccessful` releases, if they have brought its

@@ -154,6 +154,10 @@ async fn fetch_one(
     let key = sources.key(&blob.digest);
     let lock = sources.agent.locks.lock(key).await;
     let diff_id = blob.diff_id.filter(|id| !store.has_layer_of(id, &key));
+    if diff_id.is_none() && !sources.keeps_blobs && !store.is_needed(&key) {
+        // A crash just after the unpacking has left it.
+        let _ = fs::remove_file(store.download_path(&key));
+    }
     let mut turn = Some(turn);
     if (diff_id.is_some() || sources.keeps_blobs)
         && !use_stored(&sources, &blob, diff_id, &lock, &reporter, &mut turn).await?

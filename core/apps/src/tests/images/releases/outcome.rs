@@ -50,6 +50,19 @@ fn a_rollback_ends_if_it_removes_the_step_that_has_failed() {
 }
 
 #[test]
+fn a_release_waits_for_an_unchanged_app_that_a_cancelled_one_has_left_broken() {
+    let mut shop = Shop::with_releases(1);
+    let version = |image: &str| {
+        let broken = with_command(vec![running(DB, "shop:1")], DB, STUCK);
+        file(&[project(image), broken].concat())
+    };
+    let cancelled = shop.submit(version("shop:1"));
+    shop.command(Command::Cancel(cancelled.deployment.id.clone()));
+    shop.submit(version("shop:2"));
+    assert_eq!(shop.states(), [Succeeded, Cancelled, Deploying]);
+}
+
+#[test]
 fn a_rollback_also_undoes_the_release_that_the_failed_one_has_replaced() {
     let mut shop = Shop::with_releases(1);
     let mut apps = with_command(project("shop:2"), WEB, STUCK);

@@ -231,7 +231,9 @@ impl Releaser {
                 let open = releases(leader).iter().rfind(|one| one.state.is_open())?;
                 let id = open.deployment.clone();
                 cx.note(|| format!("the operator ends release {}", open.number));
-                return Some(match self.rng.chance(1, 2) {
+                // As `tepui rollback` does, which refuses to undo a project's rollback.
+                let may_roll_back = open.state != ReleaseState::RollingBack;
+                return Some(match self.rng.chance(1, 2) && may_roll_back {
                     true => forced(Change::Rollback(id)),
                     false => Request::command(Command::Cancel(id)),
                 });
