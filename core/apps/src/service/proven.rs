@@ -45,9 +45,11 @@ impl Service {
         unproven
     }
 
-    /// Whether the app lacks ready tasks, and its active configuration has never had one.
+    /// Whether the app lacks ready tasks, and those of its active configuration have only failed.
     pub fn has_never_served(&self) -> bool {
-        self.unproven_index().is_some() && self.new_ready_count() < self.wanted()
+        self.last_failure.is_some()
+            && self.unproven_index().is_some()
+            && self.new_ready_count() < self.wanted()
     }
 
     /// Marks the active configuration as proven if one of its tasks shows that it works. The caller

@@ -53,9 +53,10 @@ fn a_rollback_ends_if_it_removes_the_step_that_has_failed() {
 fn a_release_waits_for_an_unchanged_app_that_a_cancelled_one_has_left_broken() {
     let mut shop = Shop::with_releases(1);
     let version = |image: &str| {
-        let broken = with_command(vec![running(DB, "shop:1")], DB, STUCK);
+        let broken = with_command(vec![running(DB, "shop:1")], DB, FRAGILE);
         file(&[project(image), broken].concat())
     };
+    shop.is_data_upgraded = true;
     let cancelled = shop.submit(version("shop:1"));
     shop.command(Command::Cancel(cancelled.deployment.id.clone()));
     shop.submit(version("shop:2"));
