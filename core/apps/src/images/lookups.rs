@@ -92,8 +92,8 @@ impl Images {
         Vec::from_iter(all.iter().map(|one| Arc::clone(&one.host.agent)))
     }
 
-    /// The hosts that have an image now, or probably will in a moment. If there is none, clients
-    /// are told that its blobs are unknown, so that a push sends them again.
+    /// The hosts from which an image can be read. If the list is empty, clients are told that its
+    /// blobs are unknown, so that a push sends them again.
     pub(super) fn holders(&self, record: &ImageRecord) -> Vec<Arc<Agent>> {
         let mut all = Vec::from_iter(self.assigned(record).filter(Assigned::is_up));
         let best = all.iter().map(|one| one.copy.presence).min();

@@ -79,7 +79,7 @@ impl Handover {
         let earlier = self.latest.get(project);
         let scheduler = match earlier {
             _ if !jobs.is_empty() => jobs.scheduler.clone(),
-            // The jobs that must go are where the earlier release has put them.
+            // The scheduler of the previous release has the jobs to delete.
             Some(earlier) if jobs.is_complete => earlier.scheduler.clone(),
             _ => return,
         };

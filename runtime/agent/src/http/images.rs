@@ -116,8 +116,8 @@ async fn keep(State(agent): State<AgentHttp>, caller: Caller, body: Body) -> Ans
     respond(images.keep(list, &|name| roots.reference(name)).await)
 }
 
-/// The bytes that a `Range` header asks for, which are none if it starts after the end. `None` for
-/// a header that is to be ignored.
+/// Parses a `Range` header. The range is empty if it starts after the blob's end. Returns `None`
+/// if the header must be ignored.
 fn range_of(header: &str, size: u64) -> Option<Range<u64>> {
     let (first, last) = header.strip_prefix("bytes=")?.split_once('-')?;
     if first.is_empty() {

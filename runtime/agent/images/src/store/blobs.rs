@@ -1,6 +1,6 @@
 //! Manifests, configurations and compressed layers, as their registry has sent them.
 //!
-//! A blob is stored under a [key](blob_key) of its digest and its registry. Anybody can run a
+//! A blob is stored under a [key](blob_key) of its digest and its registry. Any user can run a
 //! registry whose manifest lists the digest of another team's layer, so a digest alone must not
 //! give access to any bytes. The modification time of a blob's file is the time of its last use.
 

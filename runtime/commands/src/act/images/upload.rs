@@ -106,7 +106,7 @@ pub fn push(
     }
 }
 
-/// Prints the progress of `attempt`, and ends it if there is none.
+/// Prints the progress of `attempt`, and aborts it if it stalls.
 async fn reported(
     session: &mut Session<'_, '_>,
     progress: &Progress,
