@@ -65,9 +65,15 @@ async fn resolve_one(master: Option<&str>, query: &ImageQuery) -> Resolution {
             Err(error) => return error.into(),
         }
     }
+    // Unless an agent says that it looks no names up, silence must not let a wrong tag pass.
+    let mut has_responded = query.agents.is_empty();
     for (index, agent) in query.agents.iter().enumerate() {
         let started = Instant::now();
-        match ask(agent, &asked).await {
+        let Some(answer) = ask(agent, &asked).await else {
+            continue;
+        };
+        has_responded = true;
+        match answer {
             Resolution::NoAgent => {}
             // The other agents may have another architecture, or their own way to the registry.
             refusal @ (Resolution::Invalid(_) | Resolution::Unreachable(_)) => {
@@ -79,7 +85,10 @@ async fn resolve_one(master: Option<&str>, query: &ImageQuery) -> Resolution {
             answer => return answer,
         }
     }
-    Resolution::NoAgent
+    match has_responded {
+        true => Resolution::NoAgent,
+        false => Resolution::Unreachable("no agent responds".into()),
+    }
 }
 
 async fn first_found(agents: &[Arc<Agent>], asked: &Resolve) -> Option<Resolution> {
@@ -88,14 +97,15 @@ async fn first_found(agents: &[Arc<Agent>], asked: &Resolve) -> Option<Resolutio
         answers.push(ask(agent, asked));
     }
     while let Some(answer) = answers.next().await {
-        if matches!(answer, Resolution::Found(_)) {
-            return Some(answer);
+        if matches!(answer, Some(Resolution::Found(_))) {
+            return answer;
         }
     }
     None
 }
 
-async fn ask(agent: &Agent, asked: &Resolve) -> Resolution {
+/// Returns `None` if the agent does not respond.
+async fn ask(agent: &Agent, asked: &Resolve) -> Option<Resolution> {
     let request = AgentRequest {
         agent,
         method: Method::POST,
@@ -103,7 +113,7 @@ async fn ask(agent: &Agent, asked: &Resolve) -> Resolution {
         connect_timeout: CONNECT_TIMEOUT,
         timeout: TIMEOUT,
     };
-    match request.send::<Resolved>(asked).await {
+    Some(match request.send::<Resolved>(asked).await {
         Ok(found) => Resolution::Found(ResolvedImage {
             digest: found.digest,
             blobs: Vec::from_iter(found.blobs.into_iter().map(|blob| Blob {
@@ -119,8 +129,8 @@ async fn ask(agent: &Agent, asked: &Resolve) -> Resolution {
             Cause::Denied => Resolution::Denied(failure.message),
             _ => Resolution::Unreachable(failure.message),
         },
-        Err(CallError::NoResponse(_)) => Resolution::NoAgent,
-    }
+        Err(CallError::NoResponse(_)) => return None,
+    })
 }
 
 /// The first of `agents` that responds, and that can keep images.
@@ -141,4 +151,32 @@ pub async fn first_able(agents: &[Arc<Agent>]) -> Option<&Arc<Agent>> {
         }
     }
     None
+}
+
+#[tokio::test]
+async fn a_name_is_not_accepted_because_no_agent_responds() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = silent.local_addr().unwrap().port();
+    // It accepts one connection, and closes it.
+    std::thread::spawn(move || silent.accept().map(drop));
+    let agent = Agent {
+        id: tepui_core::ids::AgentId::new("a").unwrap(),
+        hostname: "127.0.0.1".into(),
+        port,
+        attributes: Vec::new(),
+        domain: None,
+        is_remote: false,
+    };
+    let query = ImageQuery {
+        image: ImageUse {
+            name: "web:mistyped".into(),
+            login: None,
+        },
+        agents: vec![Arc::new(agent)],
+        digest: None,
+        sources: Vec::new(),
+        prefers_engine: false,
+    };
+    let silence = Resolution::Unreachable("no agent responds".into());
+    assert_eq!(resolve_one(None, &query).await, silence);
 }
