@@ -2,7 +2,7 @@
 
 use super::{Apps, Deployments, RolloutState};
 use crate::api::{AppDifference, Change, Deployment, DeploymentId, Error};
-use crate::catalog::Draft;
+use crate::catalog::{Draft, Renewal};
 use crate::definition::{Definition, Version};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -45,6 +45,13 @@ impl Deployments {
             &running.groups_before,
             &running.enforced_before,
         );
+        // An app may have the good definition again, and still run the tasks of a replaced release.
+        let restored = targets.iter().filter_map(|target| target.before.as_ref());
+        for app in restored.map(|one| &one.app) {
+            if is_of_release && !app.is_step() && self.is_restarting(&app.id) {
+                draft.renew(&app.id, Renewal::default());
+            }
+        }
         Ok(())
     }
 }

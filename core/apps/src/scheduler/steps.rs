@@ -3,7 +3,7 @@
 
 use super::releases::Pinning;
 use super::{Services, Turn};
-use crate::api::{AppChange, Change, Error, Intent, StepOutcome};
+use crate::api::{AppChange, Change, Error, Intent, ReleaseState, StepOutcome};
 use crate::catalog::{Proposal, Renewal};
 use crate::definition::{Definition, PathId};
 use crate::service::Service;
@@ -168,9 +168,15 @@ impl Services {
         pinning: &Pinning,
     ) -> BTreeSet<PathId> {
         let mut behind = BTreeSet::new();
-        if intent.release.is_none() {
+        let Some(order) = &intent.release else {
             return behind;
-        }
+        };
+        // The same file again has the outcome of its last release, if that one has any.
+        let mut earlier = self.releases.of(&order.project).iter().rev();
+        let last = earlier.find(|one| one.version.is_some());
+        let outcomes = [ReleaseState::Succeeded, ReleaseState::Failed];
+        let is_decided =
+            proposal.is_empty() && last.is_none_or(|one| outcomes.contains(&one.state));
         let members = self.release_members(&intent.changes);
         let mut seen = BTreeSet::new();
         for id in &members {
@@ -180,7 +186,7 @@ impl Services {
             let Some(plan) = self.deployments.plan_locking(id) else {
                 let is_step = service.active().is_some_and(|one| one.app.is_step());
                 // A cancelled or failed release may have left a version that keeps crashing.
-                let is_unproven = !proposal.is_empty() && service.has_never_served();
+                let is_unproven = !is_decided && service.has_never_served();
                 if (service.has_outdated_tasks() || is_unproven) && !is_step {
                     behind.insert((*id).clone());
                 }

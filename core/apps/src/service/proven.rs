@@ -70,7 +70,7 @@ impl Service {
     }
 
     /// Returns the index of the active configuration in the list of unproven ones.
-    fn unproven_index(&self) -> Option<usize> {
+    pub(super) fn unproven_index(&self) -> Option<usize> {
         let active = self.active.as_ref()?;
         let found = self.unproven.binary_search(&active.last_config_change_at);
         found.ok()

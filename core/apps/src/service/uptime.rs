@@ -33,6 +33,10 @@ impl Service {
         if !app.health_checks.is_empty() && app.rollout == Rollout::default() {
             return false;
         }
+        // The same between deployments, or the next one could succeed with such a task.
+        if self.delay.is_some() && self.unproven_index().is_some() {
+            return true;
+        }
         // Once a task of the previous version is ready, a canary can be killed in its favour.
         if self.refill_version().is_some() && self.tasks.count(is_new) > 0 {
             return true;

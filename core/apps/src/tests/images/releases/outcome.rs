@@ -51,16 +51,40 @@ fn a_rollback_ends_if_it_removes_the_step_that_has_failed() {
 
 #[test]
 fn a_release_waits_for_an_unchanged_app_that_a_cancelled_one_has_left_broken() {
-    let mut shop = Shop::with_releases(1);
     let version = |image: &str| {
-        let broken = with_command(vec![running(DB, "shop:1")], DB, FRAGILE);
+        let mut broken = with_command(vec![running(DB, "shop:1")], DB, FRAGILE);
+        broken[0].rollout.min_uptime = Some(60 * SECOND);
         file(&[project(image), broken].concat())
     };
-    shop.is_data_upgraded = true;
-    let cancelled = shop.submit(version("shop:1"));
-    shop.command(Command::Cancel(cancelled.deployment.id.clone()));
-    shop.submit(version("shop:2"));
-    assert_eq!(shop.states(), [Succeeded, Cancelled, Deploying]);
+    for image in ["shop:1", "shop:2"] {
+        let mut shop = Shop::with_releases(1);
+        shop.is_data_upgraded = true;
+        let cancelled = shop.submit(version("shop:1"));
+        shop.command(Command::Cancel(cancelled.deployment.id.clone()));
+        // The release arrives between two crashes.
+        shop.is_data_upgraded = false;
+        shop.run(8);
+        assert_eq!(shop.images(DB), [1]);
+        shop.submit(version(image));
+        assert_eq!(shop.states(), [Succeeded, Cancelled, Deploying]);
+    }
+}
+
+#[test]
+fn a_rollback_replaces_the_tasks_of_an_app_that_already_has_the_good_definition() {
+    let version = |image: &str| {
+        let mut web = running(WEB, image);
+        web.dependencies = vec![path(DB)];
+        with_deadline(vec![running(DB, "shop:1"), web])
+    };
+    let mut shop = Shop::new();
+    shop.deploy(file(&version("shop:1")));
+    shop.submit(file(&with_command(version("shop:2"), WEB, STUCK)));
+    shop.submit(file(&with_command(version("shop:1"), DB, STUCK)));
+    shop.site.run(35 * SECOND);
+    shop.run(8);
+    assert_eq!(shop.states(), [Succeeded, Superseded, RolledBack]);
+    assert_eq!(shop.images(WEB), [1]);
 }
 
 #[test]
