@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt;
 use tepui_core::access::{CLUSTER_REGISTRY, ImageName};
+use tepui_oci::{Content, Digest};
 use tepui_security::bytes::{digest, hex};
 
 /// The path of the API, without the slash at its end, which the server removes.
@@ -158,47 +159,29 @@ pub struct Manifest {
     pub children: Vec<Blob>,
 }
 
-#[derive(Deserialize)]
-struct Descriptor {
-    digest: String,
-    size: u64,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Document {
-    schema_version: u64,
-    media_type: Option<String>,
-    config: Option<Descriptor>,
-    layers: Option<Vec<Descriptor>>,
-    manifests: Option<Vec<Descriptor>>,
-}
-
 impl Manifest {
     /// Reads OCI's and Docker's manifests and indexes.
     pub fn parse(bytes: &[u8]) -> Result<Manifest, Invalid> {
-        let invalid = |why: &str| Invalid::Manifest(why.into());
-        let document = serde_json::from_slice::<Document>(bytes);
-        let document = document.map_err(|error| invalid(&error.to_string()))?;
-        if document.schema_version != 2 {
-            return Err(invalid("only schema 2 is supported, so use a newer client"));
-        }
+        let parsed = tepui_oci::Manifest::parse(bytes);
+        let parsed = parsed.map_err(|why| Invalid::Manifest(why.to_string()))?;
         let mut blobs = Vec::new();
         let mut children = Vec::new();
-        let known = match (document.config, document.layers, document.manifests) {
-            (Some(config), layers, None) => {
-                blobs = distinct(layers.into_iter().flatten().chain([config]))?;
+        let known = match &parsed.content {
+            Content::Image { config, layers } => {
+                let layers = layers.iter().map(|layer| (&layer.digest, layer.size));
+                blobs = distinct(layers.chain([(config.digest(), config.size())]))?;
                 [MANIFEST, DOCKER_MANIFEST]
             }
-            (None, None, Some(manifests)) => {
-                children = distinct(manifests.into_iter())?;
+            Content::Index(manifests) => {
+                children = distinct(manifests.iter().map(|one| (one.digest(), one.size())))?;
                 [INDEX, DOCKER_INDEX]
             }
-            // Clients could disagree about which image such a document describes.
-            _ => return Err(invalid("it must have either `config` or `manifests`")),
         };
-        // Only OCI's formats may omit their type.
-        let stated = document.media_type.as_deref().unwrap_or(known[0]);
+        let stated: &str = match &parsed.media_type {
+            Some(stated) => stated.as_ref(),
+            // Only OCI's formats may omit their type.
+            None => known[0],
+        };
         let Some(media_type) = known.into_iter().find(|one| *one == stated) else {
             let why = format!("its content does not match the type {stated:?}");
             return Err(Invalid::Manifest(why));
@@ -211,17 +194,15 @@ impl Manifest {
     }
 }
 
-fn distinct(descriptors: impl Iterator<Item = Descriptor>) -> Result<Vec<Blob>, Invalid> {
+fn distinct<'a>(named: impl Iterator<Item = (&'a Digest, u64)>) -> Result<Vec<Blob>, Invalid> {
     let mut blobs = BTreeSet::new();
-    for Descriptor { digest, size } in descriptors {
+    for (digest, bytes) in named {
+        let digest = digest.to_string();
         if check_digest(&digest).is_err() {
             let why = format!("it names {digest:?}, which is not a SHA-256 digest");
             return Err(Invalid::Manifest(why));
         }
-        blobs.insert(Blob {
-            digest,
-            bytes: size,
-        });
+        blobs.insert(Blob { digest, bytes });
         if blobs.len() > REFERENCES_MAX {
             let why = format!("it names more than {REFERENCES_MAX} layers or manifests");
             return Err(Invalid::Manifest(why));
@@ -300,8 +281,8 @@ mod tests {
             document["schemaVersion"] = json!(2);
             Manifest::parse(document.to_string().as_bytes())
         };
-        let named =
-            |index: usize| json!({ "digest": blob_of(&index.to_be_bytes()).digest, "size": 8 });
+        let with = |digest: &str| json!({ "mediaType": MANIFEST, "digest": digest, "size": 8 });
+        let named = |index: usize| with(&blob_of(&index.to_be_bytes()).digest);
         let image = parse(json!({ "config": named(0), "layers": [named(1), named(1)] })).unwrap();
         assert_eq!((image.media_type, image.blobs.len()), (MANIFEST, 2));
         let index = parse(json!({ "mediaType": DOCKER_INDEX, "manifests": [named(0)] })).unwrap();
@@ -311,7 +292,8 @@ mod tests {
             json!({ "config": named(0), "manifests": [] }),
             json!({ "mediaType": "text/html", "config": named(0) }),
             json!({ "mediaType": INDEX, "config": named(0) }),
-            json!({ "config": { "digest": "sha256:../x", "size": 1 } }),
+            json!({ "config": with("sha256:../x") }),
+            json!({ "config": with("md5:00") }),
             json!({ "manifests": Vec::from_iter((0..=REFERENCES_MAX).map(named)) }),
         ] {
             assert!(parse(bad.clone()).is_err(), "{bad}");

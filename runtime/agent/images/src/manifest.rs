@@ -7,6 +7,7 @@ use crate::registry::DOCUMENT_MAX;
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeSet;
+use tepui_oci::{Arch, Content, Descriptor, Layer, Manifest, Os};
 
 /// The maximum number of layers in an image. overlayfs mounts at most 500, and the store may add
 /// one of its own.
@@ -15,88 +16,41 @@ const PLATFORMS_MAX: usize = 10_000;
 /// The most `VOLUME` paths of an image that are kept. They are used only for warnings.
 const VOLUMES_MAX: usize = 32;
 
-/// A reference to a blob or manifest.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct Descriptor {
-    #[serde(default)]
-    media_type: String,
-    pub(crate) digest: Digest,
-    /// The size in bytes.
-    pub(crate) size: u64,
-    platform: Option<Platform>,
-    urls: Option<Vec<String>>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-struct Platform {
-    #[serde(default)]
-    os: String,
-    #[serde(default)]
-    architecture: String,
-    #[serde(default)]
-    variant: String,
-}
-
-/// A parsed manifest from an image registry: either that of a single image, or an index of images
-/// for several platforms.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Manifest {
-    /// Images for several platforms.
-    Index(Vec<Descriptor>),
-    Image {
-        config: Descriptor,
-        layers: Vec<Descriptor>,
-    },
-}
-
-impl Manifest {
-    pub(crate) fn parse(text: &[u8]) -> Result<Manifest, Error> {
-        #[derive(Deserialize)]
-        #[serde(rename_all = "camelCase")]
-        struct Document {
-            schema_version: Option<u64>,
-            config: Option<Descriptor>,
-            layers: Option<Vec<Descriptor>>,
-            manifests: Option<Vec<Descriptor>>,
+/// Parses an index, or the manifest of an image that an agent can run.
+pub(crate) fn parse_manifest(text: &[u8]) -> Result<Content, Error> {
+    let manifest = Manifest::parse(text)
+        .map_err(|why| invalid(format!("its manifest: {}", excerpt(&why.to_string()))))?;
+    match &manifest.content {
+        Content::Index(manifests) if manifests.len() > PLATFORMS_MAX => {
+            let why = format!("its index has more than {PLATFORMS_MAX} manifests");
+            return Err(invalid(why));
         }
-        let document: Result<Document, _> = serde_json::from_slice(text);
-        let document = document.map_err(|error| invalid(format!("its manifest: {error}")))?;
-        if document.schema_version == Some(1) {
-            return Err(invalid(
-                "it has the outdated format 'schema 1': push it again with a newer Docker",
-            ));
-        }
-        match (document.manifests, document.config, document.layers) {
-            (Some(manifests), None, None) if manifests.len() <= PLATFORMS_MAX => {
-                Ok(Manifest::Index(manifests))
-            }
-            (None, Some(config), Some(layers)) => {
-                check_image(&config, &layers)?;
-                Ok(Manifest::Image { config, layers })
-            }
-            // A document must be either a manifest or an index. If it is both, clients could
-            // disagree about which image it describes.
-            _ => Err(invalid(
-                "its manifest is neither an image nor an index of images",
-            )),
-        }
+        Content::Index(_) => {}
+        Content::Image { config, layers } => check_image(config, layers)?,
     }
+    Ok(manifest.content)
 }
 
-fn check_image(config: &Descriptor, layers: &[Descriptor]) -> Result<(), Error> {
+/// Rejects the other algorithms that a manifest may name.
+pub(crate) fn sha256(digest: &tepui_oci::Digest) -> Result<Digest, Error> {
+    let parsed = digest.to_string().parse::<Digest>();
+    parsed.map_err(|why| invalid(format!("its manifest: {why}")))
+}
+
+fn check_image(config: &Descriptor, layers: &[Layer]) -> Result<(), Error> {
     let types = [
         "vnd.oci.image.config.v1+json",
         "vnd.docker.container.image.v1+json",
     ];
-    if !types.iter().any(|known| config.media_type.ends_with(known)) {
-        let kind = excerpt(&config.media_type);
+    let kind: &str = config.media_type().as_ref();
+    if !types.iter().any(|known| kind.ends_with(known)) {
+        let kind = excerpt(kind);
         return Err(invalid(format!("it is not a container image but '{kind}'")));
     }
-    if config.size > DOCUMENT_MAX as u64 {
+    if config.size() > DOCUMENT_MAX as u64 {
         return Err(invalid(format!(
             "its configuration has {} bytes",
-            config.size
+            config.size()
         )));
     }
     // A registry does not check that it has such a layer, so the manifest could name a private one
@@ -119,15 +73,6 @@ fn check_image(config: &Descriptor, layers: &[Descriptor]) -> Result<(), Error> 
     }
 }
 
-/// This machine's architecture, under the name that image indexes use for it.
-pub(crate) fn host_architecture() -> &'static str {
-    match std::env::consts::ARCH {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        other => other,
-    }
-}
-
 /// Selects the image for Linux on `architecture`. Prefers the variant that runs on all processors
 /// of the architecture.
 pub(crate) fn choose<'a>(
@@ -135,11 +80,11 @@ pub(crate) fn choose<'a>(
     architecture: &str,
 ) -> Result<&'a Descriptor, Error> {
     let rank = |manifest: &Descriptor| {
-        let platform = manifest.platform.as_ref()?;
-        if platform.os != "linux" || platform.architecture != architecture {
+        let platform = manifest.platform().as_ref()?;
+        if *platform.os() != Os::Linux || *platform.architecture() != Arch::from(architecture) {
             return None;
         }
-        match platform.variant.as_str() {
+        match platform.variant().as_deref().unwrap_or_default() {
             "" | "v1" => Some(0),
             "v8" if architecture == "arm64" => Some(0),
             _ => Some(1),
@@ -154,16 +99,16 @@ pub(crate) fn choose<'a>(
     // Accept a single manifest that names no platform. Its platform is checked later, from the
     // image's configuration.
     if let [only] = manifests
-        && only.platform.is_none()
+        && only.platform().is_none()
     {
         return Ok(only);
     }
     let offered = manifests
         .iter()
-        .filter_map(|manifest| manifest.platform.as_ref())
-        .filter(|platform| platform.os != "unknown");
+        .filter_map(|manifest| manifest.platform().as_ref())
+        .filter(|platform| *platform.os() != Os::from("unknown"));
     let names: BTreeSet<String> = offered
-        .map(|platform| format!("{}/{}", platform.os, platform.architecture))
+        .map(|platform| format!("{}/{}", platform.os(), platform.architecture()))
         .collect();
     let names: Vec<String> = names.into_iter().collect();
     let names = excerpt(&names.join(", "));
@@ -178,6 +123,8 @@ pub(crate) fn parse_config(
     layers: usize,
     architecture: &str,
 ) -> Result<(Config, Vec<Digest>), Error> {
+    // `oci_spec`'s `ImageConfiguration` has no `Healthcheck`, and lists volumes in a random order.
+    // It also rejects images that run, such as those without `rootfs.type` or a platform.
     #[derive(Deserialize)]
     struct Document {
         #[serde(default)]

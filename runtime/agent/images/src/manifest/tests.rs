@@ -1,5 +1,6 @@
-use super::{Manifest, choose, parse_config};
+use super::{choose, parse_config, parse_manifest, sha256};
 use crate::digest::Digest;
+use tepui_oci::Content;
 
 fn digest(name: &str) -> String {
     Digest::of(name.as_bytes()).to_string()
@@ -19,10 +20,10 @@ const CONFIG_TYPE: &str = "application/vnd.oci.image.config.v1+json";
 
 #[test]
 fn manifests_are_told_apart() {
-    let parsed = Manifest::parse(image(CONFIG_TYPE, 2).as_bytes()).unwrap();
-    assert!(matches!(parsed, Manifest::Image { layers, .. } if layers.len() == 2));
+    let parsed = parse_manifest(image(CONFIG_TYPE, 2).as_bytes()).unwrap();
+    assert!(matches!(parsed, Content::Image { layers, .. } if layers.len() == 2));
     let index = br#"{"schemaVersion":2,"manifests":[]}"#;
-    assert_eq!(Manifest::parse(index).unwrap(), Manifest::Index(vec![]));
+    assert_eq!(parse_manifest(index).unwrap(), Content::Index(vec![]));
 }
 
 #[test]
@@ -34,10 +35,10 @@ fn unusable_manifests_are_rejected() {
     let cases = [
         ("", "EOF"),
         (&foreign, "foreign layer"),
-        ("{}", "neither"),
+        (r#"{"schemaVersion":2}"#, "neither"),
         (r#"{"schemaVersion":1,"fsLayers":[]}"#, "schema 1"),
         (&both, "neither"),
-        (&short, "not a digest"),
+        (&short, "digest length"),
         (&negative, "invalid value"),
         (
             &image("application/vnd.cncf.helm.config.v1+json", 1),
@@ -48,9 +49,11 @@ fn unusable_manifests_are_rejected() {
         (&"[".repeat(100_000), "invalid type"),
     ];
     for (text, reason) in cases {
-        let error = Manifest::parse(text.as_bytes()).unwrap_err().to_string();
+        let error = parse_manifest(text.as_bytes()).unwrap_err().to_string();
         assert!(error.contains(reason), "{reason}: {error}");
     }
+    let error = sha256(&"md5:00".parse().unwrap()).unwrap_err().to_string();
+    assert!(error.contains("not a digest"), "{error}");
 }
 
 /// The name of the manifest that is chosen for `architecture`. Each entry of `platforms` has the
@@ -66,18 +69,19 @@ fn chosen(platforms: &[&str], architecture: &str) -> Result<String, String> {
             ),
             _ => String::new(),
         };
-        format!(r#"{{"digest":"{digest}","size":1{platform}}}"#)
+        format!(r#"{{"mediaType":"a/b","digest":"{digest}","size":1{platform}}}"#)
     };
     let entries: Vec<String> = platforms.iter().map(entry).collect();
     let text = format!(
         r#"{{"schemaVersion":2,"manifests":[{}]}}"#,
         entries.join(",")
     );
-    let Manifest::Index(manifests) = Manifest::parse(text.as_bytes()).unwrap() else {
+    let Content::Index(manifests) = parse_manifest(text.as_bytes()).unwrap() else {
         panic!("not an index");
     };
     let found = choose(&manifests, architecture).map_err(|error| error.to_string())?;
-    let named = |text: &&&str| digest(text.split(' ').next().unwrap()) == found.digest.to_string();
+    let found = found.digest().to_string();
+    let named = |text: &&&str| digest(text.split(' ').next().unwrap()) == found;
     Ok(platforms
         .iter()
         .find(named)

@@ -4,9 +4,10 @@ use super::sources::{Document, Sources, check};
 use crate::config::Config;
 use crate::digest::Digest;
 use crate::error::Error;
-use crate::manifest::{Descriptor, Manifest, choose, host_architecture, parse_config};
+use crate::manifest::{choose, parse_config, parse_manifest, sha256};
 use crate::options::Limits;
 use crate::store::without_repetition;
+use tepui_oci::{Arch, Content, Layer};
 
 /// The maximum number of indexes and manifests to fetch for one image. An index may list further
 /// indexes.
@@ -51,24 +52,26 @@ impl Resolved {
 
 pub(crate) async fn resolve(sources: &Sources) -> Result<Resolved, Error> {
     let mut text = named(sources).await?;
+    let architecture = Arch::default().to_string();
     let mut documents = Vec::new();
     loop {
         documents.push(Blob::packed(Digest::of(&text), text.len() as u64));
-        match Manifest::parse(&text)? {
-            Manifest::Index(_) if documents.len() == DOCUMENTS_MAX => {
+        match parse_manifest(&text)? {
+            Content::Index(_) if documents.len() == DOCUMENTS_MAX => {
                 let reason = String::from("its indexes are nested too deeply");
                 return Err(Error::Invalid(reason));
             }
-            Manifest::Index(manifests) => {
-                let chosen = choose(&manifests, host_architecture())?.digest;
+            Content::Index(manifests) => {
+                let chosen = sha256(choose(&manifests, &architecture)?.digest())?;
                 text = sources.document(chosen, Document::Manifest).await?;
             }
-            Manifest::Image { config, layers } => {
-                let bytes = usize::try_from(config.size).unwrap_or(usize::MAX);
+            Content::Image { config, layers } => {
+                let digest = sha256(config.digest())?;
+                let bytes = usize::try_from(config.size()).unwrap_or(usize::MAX);
                 let kind = Document::Configuration { bytes };
-                let text = sources.document(config.digest, kind).await?;
-                documents.push(Blob::packed(config.digest, text.len() as u64));
-                let (config, diff_ids) = parse_config(&text, layers.len(), host_architecture())?;
+                let text = sources.document(digest, kind).await?;
+                documents.push(Blob::packed(digest, text.len() as u64));
+                let (config, diff_ids) = parse_config(&text, layers.len(), &architecture)?;
                 return Ok(Resolved {
                     digest: documents[0].digest,
                     config,
@@ -103,18 +106,17 @@ async fn named(sources: &Sources) -> Result<Vec<u8>, Error> {
     sources.keep(text).await
 }
 
-fn pair(
-    layers: Vec<Descriptor>,
-    diff_ids: Vec<Digest>,
-    limits: &Limits,
-) -> Result<Vec<Blob>, Error> {
+fn pair(layers: Vec<Layer>, diff_ids: Vec<Digest>, limits: &Limits) -> Result<Vec<Blob>, Error> {
     let pairs = Vec::from_iter(layers.into_iter().zip(diff_ids));
     let pairs = without_repetition(pairs, |(_, diff_id)| *diff_id);
-    let layers = Vec::from_iter(pairs.into_iter().map(|(layer, diff_id)| Blob {
-        digest: layer.digest,
-        size: layer.size,
-        diff_id: Some(diff_id),
-    }));
+    let mut layers = Vec::new();
+    for (layer, diff_id) in pairs {
+        layers.push(Blob {
+            digest: sha256(&layer.digest)?,
+            size: layer.size,
+            diff_id: Some(diff_id),
+        });
+    }
     let size = layers
         .iter()
         .fold(0, |sum: u64, layer| sum.saturating_add(layer.size));

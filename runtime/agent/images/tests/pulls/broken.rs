@@ -150,7 +150,7 @@ async fn false_manifests_are_refused() {
             |_| Reply::ok("{").then(End::Endless),
             "more than 4194304 bytes",
         ),
-        (|_| Reply::ok("{}"), "neither an image"),
+        (|_| Reply::ok(r#"{"schemaVersion":2}"#), "neither an image"),
         (|_| Reply::status(500), "status 500"),
         (|reply| reply.cut(5, End::Stall), STALLED),
         (|reply| reply.then(End::Silent), NO_ANSWER),
@@ -233,6 +233,7 @@ async fn an_index_leads_to_this_platform() {
     let entry = |digest, architecture| {
         format!(
             r#"{{"digest":"{digest}","size":1,
+                "mediaType":"application/vnd.oci.image.manifest.v1+json",
                 "platform":{{"os":"linux","architecture":"{architecture}"}}}}"#
         )
     };

@@ -250,7 +250,8 @@ async fn uploads_are_verified_and_another_platform_is_only_kept() {
     assert_eq!(cause(uploads.length("c").await), Cause::Unknown);
 
     let platform = r#""platform":{"os":"linux","architecture":"mips"}"#;
-    let entry = format!(r#"{{"digest":"{digest}","size":4,{platform}}}"#);
+    let kind = r#""mediaType":"application/vnd.oci.image.manifest.v1+json""#;
+    let entry = format!(r#"{{{kind},"digest":"{digest}","size":4,{platform}}}"#);
     let index = format!(r#"{{"schemaVersion":2,"manifests":[{entry}]}}"#);
     let index = upload(&images, "d", index.as_bytes()).await;
     let name = format!("tepui.internal/a@{}", index.digest);

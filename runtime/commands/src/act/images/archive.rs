@@ -19,6 +19,7 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 use tepui_api::oci::{self, MANIFEST_BYTES_MAX, Manifest};
 use tepui_api::schedulers::images::Blob;
+use tepui_oci::{ANNOTATION_REF_NAME, Descriptor};
 
 const FILES_MAX: usize = 100_000;
 
@@ -31,10 +32,7 @@ const GZIP: &[u8] = b"\x1f\x8b";
 const ZSTD: &[u8] = b"\x28\xb5\x2f\xfd";
 
 /// The annotations of an index that hold an image's name.
-const NAME_KEYS: [&str; 2] = [
-    "io.containerd.image.name",
-    "org.opencontainers.image.ref.name",
-];
+const NAME_KEYS: [&str; 2] = ["io.containerd.image.name", ANNOTATION_REF_NAME];
 
 /// Why an archive cannot be pushed.
 #[derive(Debug, thiserror::Error)]
@@ -159,6 +157,12 @@ pub struct Archive {
     links: BTreeMap<PathBuf, PathBuf>,
 }
 
+/// An archive's `index.json`. Docker may write `null`, which `oci_spec`'s `ImageIndex` rejects.
+#[derive(Deserialize)]
+struct Listing {
+    manifests: Option<Vec<Descriptor>>,
+}
+
 /// An entry of Docker's `manifest.json`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -174,8 +178,8 @@ impl Archive {
         let archive = Archive::list(&Arc::new(file))?;
         let mut listed = Vec::new();
         if archive.part("index.json").is_ok() {
-            let index: Value = archive.json("index.json")?;
-            listed = index["manifests"].as_array().cloned().unwrap_or_default();
+            let index: Listing = archive.json("index.json")?;
+            listed = index.manifests.unwrap_or_default();
         }
         // Docker's index is empty if the image was saved by its id.
         if listed.is_empty() {
@@ -183,14 +187,13 @@ impl Archive {
         }
         let mut names = BTreeMap::<&str, Vec<String>>::new();
         for entry in &listed {
-            let own = NAME_KEYS
-                .iter()
-                .find_map(|key| entry["annotations"][key].as_str());
-            let digest = entry["digest"].as_str().unwrap_or_default();
+            let annotation = |key: &str| entry.annotations().as_ref()?.get(key).cloned();
+            let own = NAME_KEYS.into_iter().find_map(annotation);
+            let digest: &str = entry.digest().as_ref();
             names
                 .entry(digest)
                 .or_default()
-                .push(own.unwrap_or(digest).into());
+                .push(own.unwrap_or_else(|| digest.into()));
         }
         let digest = choose(Vec::from_iter(names), wanted)?;
         let mut image = LocalImage::default();
@@ -309,6 +312,7 @@ impl Archive {
             }
         }
         if !absent.is_empty() {
+            // A `Descriptor` would lose fields, such as `os.version`, and shuffle the annotations.
             let mut index: Value = self.json(&name)?;
             if let Some(children) = index["manifests"].as_array_mut() {
                 children.retain(|child| !absent.contains(&child["digest"]));
@@ -362,6 +366,7 @@ impl Archive {
         let part = self.part(&saved.config)?;
         let config = describe("config.v1+json", part.digest()?, part);
         let media_type = oci::MANIFEST;
+        // These bytes decide the image's digest, so they must not depend on a crate's field order.
         let manifest = json!({
             "config": config, "layers": layers, "mediaType": media_type, "schemaVersion": 2
         });

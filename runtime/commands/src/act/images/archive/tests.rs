@@ -50,6 +50,7 @@ fn of_docker(layer: &[u8], images: usize) -> Vec<u8> {
         ("b/layer.tar", b"-> ../a/layer.tar"),
         ("c.json", config.as_bytes()),
         ("./manifest.json", list.as_bytes()),
+        ("index.json", br#"{"schemaVersion":2,"manifests":null}"#),
     ])
 }
 
@@ -77,7 +78,10 @@ fn dockers_layout_gives_the_same_manifest_each_time() {
 
 #[test]
 fn an_index_keeps_the_platforms_that_the_archive_has() {
-    let named = |bytes: &[u8]| json!({ "digest": oci::blob_of(bytes).digest, "size": bytes.len() });
+    let named = |bytes: &[u8]| {
+        let digest = oci::blob_of(bytes).digest;
+        json!({ "mediaType": oci::MANIFEST, "digest": digest, "size": bytes.len() })
+    };
     let manifest = json!({ "schemaVersion": 2, "config": named(b"{}"), "layers": [named(LAYER)] });
     let manifest = manifest.to_string().into_bytes();
     let index = |children: &[&[u8]]| {
