@@ -1,10 +1,10 @@
 //! The errors that can occur when images are pulled or the image store is changed.
 
 use crate::digest::InvalidDigest;
-use std::fmt::Display;
 use tepui_process::http::images::{Cause, Failure};
 
 pub(crate) use tepui_http::excerpt;
+pub(crate) use tepui_process::http::images::failure;
 
 /// Why a pull or a change to the store failed. All callers that wait for a shared pull receive a
 /// clone.
@@ -62,11 +62,6 @@ pub enum Error {
         /// The operating system's error message, or advice on how the operator can fix the problem.
         reason: String,
     },
-}
-
-pub(crate) fn failure(cause: Cause, why: impl Display) -> Failure {
-    let message = why.to_string();
-    Failure { cause, message }
 }
 
 impl From<Error> for Failure {

@@ -5,7 +5,7 @@ use crate::error::{Error, excerpt, failure};
 use crate::store::{Store, blob_key};
 use hyper::body::Bytes;
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -47,9 +47,6 @@ type Locked = OwnedMutexGuard<Option<Upload>>;
 pub struct Uploads {
     store: Arc<Store>,
     slots: Mutex<BTreeMap<String, Slot>>,
-    /// The id and the digest of the latest finished uploads. A repeated request is compared with
-    /// these and not with the store, because its success proves that the client has the bytes.
-    finished: Mutex<VecDeque<(String, Digest)>>,
 }
 
 /// The permission to append to an upload.
@@ -84,7 +81,6 @@ impl Uploads {
         Uploads {
             store,
             slots: Mutex::default(),
-            finished: Mutex::default(),
         }
     }
 
@@ -184,16 +180,10 @@ impl Uploads {
     /// deleted.
     pub async fn finish(&self, id: &str, expected: Digest) -> Result<u64, Failure> {
         let key = blob_key(CLUSTER_REGISTRY, &expected);
-        let done = (id.to_owned(), expected);
-        if self.finished.lock().contains(&done)
-            && let Some(bytes) = self.store.blob_bytes(&key)
-        {
-            return Ok(bytes);
-        }
         let mut locked = self.lock(id).await?;
         let upload = locked.take().ok_or_else(|| unknown(id))?;
         let store = Arc::clone(&self.store);
-        let bytes = on_disk(move || {
+        on_disk(move || {
             let digest = upload.hasher.clone().finish();
             if digest != expected {
                 let bytes = upload.bytes;
@@ -204,11 +194,7 @@ impl Uploads {
             added.map_err(|error| unwritten(&error))?;
             Ok(upload.bytes)
         })
-        .await?;
-        let mut finished = self.finished.lock();
-        finished.push_front(done);
-        finished.truncate(UPLOADS_MAX);
-        Ok(bytes)
+        .await
     }
 }
 

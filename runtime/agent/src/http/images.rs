@@ -14,7 +14,6 @@ use axum::routing::{get, post, put};
 use http_body_util::BodyExt;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use std::fmt::Display;
 use std::ops::Range;
 use std::str::FromStr;
 use std::time::Duration;
@@ -27,7 +26,7 @@ use tepui_process::http::body::discard;
 use tepui_process::http::download;
 use tepui_process::http::images::{
     Append, BLOBS, Cause, Failure, KEPT, Keep, PLACE, PlaceOrder, PlaceWork, RESOLVE, Resolve,
-    UPLOADS, Uploaded,
+    UPLOADS, Uploaded, failure,
 };
 use tepui_process::http::reply::{Answered, Parameters};
 use tepui_restic::Restic;
@@ -51,11 +50,6 @@ pub(super) fn routes() -> Routes<AgentHttp> {
 pub(super) fn need(head: &Parts) -> Option<Need> {
     let is_ours = head.uri.path().starts_with("/images/");
     is_ours.then_some(Need::Node)
-}
-
-fn failure(cause: Cause, why: impl Display) -> Failure {
-    let message = why.to_string();
-    Failure { cause, message }
 }
 
 fn refusal(failure: impl Into<Failure>) -> Response {

@@ -22,8 +22,8 @@ pub const BLOBS: &str = "/images/blobs";
 ///
 /// - `PATCH` with the query [`Append`] appends the body. The offset 0 creates the upload.
 /// - `GET` changes nothing.
-/// - `PUT` with the query [`Finish`] and no body makes it a blob, and responds once that is on the
-///   disk. It can be repeated. A wrong digest deletes the upload.
+/// - `PUT` with `?digest=DIGEST` and no body makes it a blob, and responds once that is on the
+///   disk. A wrong digest deletes the upload.
 /// - `DELETE` cancels it.
 ///
 /// Each responds with an [`Uploaded`]. An upload ends if the agent restarts, or if it is not used
@@ -31,11 +31,12 @@ pub const BLOBS: &str = "/images/blobs";
 pub const UPLOADS: &str = "/images/uploads";
 /// `POST` a [`PlaceOrder`], and get `{}`.
 pub const PLACE: &str = "/images/place";
-/// On the leading master: `GET` with the query [`Locate`], and get a [`Located`].
+/// On the leading master: `GET` with `?name=IMAGE`, and get a [`Located`]. If the task has a pull
+/// secret, add `&login=SECRET`.
 pub const LOCATE: &str = "/images/locate";
-/// On the leading master: `GET` with the query [`LoginName`], and get a [`Login`]. The status is
-/// 404 if the secret does not exist, and 400 if it holds no logins for registries. Those responses
-/// have the cause as text.
+/// On the leading master: `GET` with `?name=SECRET`, and get a [`Login`]. The status is 404 if the
+/// secret does not exist, and 400 if it holds no logins for registries. Those responses have the
+/// cause as text.
 pub const LOGIN: &str = "/images/login";
 
 /// The maximum number of images in a [`Keep`], and also of its uploads.
@@ -105,6 +106,12 @@ pub struct Failure {
     pub cause: Cause,
     /// The cause, for people.
     pub message: String,
+}
+
+/// Creates a [`Failure`].
+pub fn failure(cause: Cause, why: impl fmt::Display) -> Failure {
+    let message = why.to_string();
+    Failure { cause, message }
 }
 
 /// A manifest, a configuration or a layer.
@@ -231,19 +238,12 @@ pub enum ImageState {
 }
 
 /// The query that appends to an upload.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug)]
 pub struct Append {
     /// The length that the upload must have.
     pub offset: u64,
     /// The maximum length of the whole upload.
     pub limit: u64,
-}
-
-/// The query that finishes an upload.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Finish {
-    /// The digest that the bytes must have.
-    pub digest: String,
 }
 
 /// The state of an upload after a request.
@@ -287,27 +287,11 @@ pub enum PlaceWork {
     },
 }
 
-/// The query by which an agent asks where the cluster has a task's image.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Locate {
-    /// The name as the task has it.
-    pub name: String,
-    /// The name of the task's pull secret.
-    pub login: Option<String>,
-}
-
-/// The response to a [`Locate`].
+/// Where the cluster has a task's image.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Located {
     /// The image's digest. `None` if the cluster does not have the image for this login.
     pub digest: Option<String>,
     /// The `host:port` of agents that have copies.
     pub sources: Vec<String>,
-}
-
-/// The query that asks for a pull secret.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct LoginName {
-    /// The secret's name.
-    pub name: String,
 }

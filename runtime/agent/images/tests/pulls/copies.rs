@@ -239,9 +239,7 @@ async fn uploads_are_verified_and_another_platform_is_only_kept() {
     assert_eq!(append("a", 0, "ab").await, Ok(2));
     assert_eq!(cause(append("a", 1, "b").await), Cause::WrongOffset);
     assert_eq!(append("a", 2, "cd").await, Ok(4));
-    for _ in 0..2 {
-        assert_eq!(uploads.finish("a", digest).await, Ok(4));
-    }
+    assert_eq!(uploads.finish("a", digest).await, Ok(4));
     // That the store has the blob proves nothing about another client.
     assert_eq!(cause(uploads.finish("b", digest).await), Cause::Unknown);
     assert_eq!(append("b", 0, "ab").await, Ok(2));
