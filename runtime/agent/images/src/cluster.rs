@@ -1,12 +1,12 @@
 //! What an agent does with its images for the rest of the cluster.
 
 use crate::credentials::Credentials;
-use crate::digest::Digest;
+use crate::digest::{Digest, Hasher};
 use crate::error::{Error, failure};
 use crate::images::Images;
 use crate::pull::{Sources, resolve};
 use crate::reference::Reference;
-use crate::store::{BlobReader, Hold, Staging, blob_key, digest_of};
+use crate::store::{BlobReader, Hold, Staging, blob_key};
 use crate::uploads::Uploads;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -163,8 +163,10 @@ impl Images {
             if !entry.file_type().map_err(failed())?.is_file() {
                 return Err(damaged());
             }
-            let found = File::open(entry.path()).and_then(digest_of);
-            let key = blob_key(CLUSTER_REGISTRY, &found.map_err(failed())?);
+            let mut hasher = Hasher::new();
+            let file = File::open(entry.path()).map_err(failed())?;
+            hasher.update_from(file).map_err(failed())?;
+            let key = blob_key(CLUSTER_REGISTRY, &hasher.finish());
             if entry.file_name() != *key.hex() {
                 return Err(damaged());
             }

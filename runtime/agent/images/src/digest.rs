@@ -3,6 +3,7 @@
 use ring::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 use serde::{Deserialize, Serialize};
 use std::fmt;
+use std::io::{self, Read};
 use std::str::FromStr;
 
 /// The SHA-256 digest of a manifest, a blob or an unpacked layer. Written `sha256:<64 digits>`.
@@ -93,6 +94,20 @@ impl Hasher {
 
     pub(crate) fn update(&mut self, bytes: &[u8]) {
         self.0.update(bytes);
+    }
+
+    /// Adds all that `source` still has, and returns the number of those bytes.
+    pub(crate) fn update_from(&mut self, mut source: impl Read) -> io::Result<u64> {
+        let mut buffer = vec![0; 1 << 18];
+        let mut length = 0;
+        loop {
+            let count = source.read(&mut buffer)?;
+            if count == 0 {
+                return Ok(length);
+            }
+            self.update(&buffer[..count]);
+            length += count as u64;
+        }
     }
 
     pub(crate) fn finish(self) -> Digest {

@@ -11,7 +11,7 @@ use crate::registry::{Client, Failure};
 use crate::store::Store;
 use hyper::body::Bytes;
 use std::fs::{self, File, OpenOptions};
-use std::io::{Read, Seek, SeekFrom, Write};
+use std::io::{Seek, SeekFrom, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 use tepui_http::Response;
@@ -49,15 +49,7 @@ impl Partial {
         let failed = Error::storage(format!("open {}", path.display()));
         let opened = options.open(&path).and_then(|mut file| {
             let mut hasher = Hasher::new();
-            let mut length = 0;
-            let mut buffer = vec![0; PART];
-            loop {
-                match file.read(&mut buffer)? {
-                    0 => break,
-                    count => hasher.update(&buffer[..count]),
-                }
-                length = file.stream_position()?;
-            }
+            let mut length = hasher.update_from(&file)?;
             if length > size {
                 file.set_len(0)?;
                 file.seek(SeekFrom::Start(0))?;

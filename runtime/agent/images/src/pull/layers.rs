@@ -92,7 +92,7 @@ pub(super) async fn fetch(
         };
         progress.layers = layers.iter().map(waiting).collect();
     });
-    make_room(sources, &layers).await?;
+    make_room(sources, &layers).await;
     let progress = Arc::new(progress);
     let mut waiting = Vec::from_iter(layers.into_iter().enumerate());
     // If the largest layer came last, it would be unpacked alone while other CPUs are idle.
@@ -123,7 +123,7 @@ pub(super) async fn fetch(
 }
 
 /// Evicts other images if the image with these layers is unlikely to fit on the disk.
-async fn make_room(sources: &Sources, layers: &[Blob]) -> Result<(), Error> {
+async fn make_room(sources: &Sources, layers: &[Blob]) {
     let agent = &sources.agent;
     let mut bytes: u64 = 0;
     for layer in layers {
@@ -132,7 +132,7 @@ async fn make_room(sources: &Sources, layers: &[Blob]) -> Result<(), Error> {
         }
     }
     if bytes == 0 {
-        return Ok(());
+        return;
     }
     let store = Arc::clone(&agent.store);
     let made = spawn_blocking(move || store.make_room(bytes));
@@ -141,7 +141,6 @@ async fn make_room(sources: &Sources, layers: &[Blob]) -> Result<(), Error> {
     if let Ok(Err(error)) = made.await {
         tracing::debug!(%error, "an image may not fit on the disk");
     }
-    Ok(())
 }
 
 async fn fetch_one(

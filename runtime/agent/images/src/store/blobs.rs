@@ -26,18 +26,6 @@ pub(crate) fn blob_key(host: &str, digest: &Digest) -> Digest {
     Digest::of(format!("blob\n{host}\n{digest}").as_bytes())
 }
 
-/// The digest of all that `source` still has.
-pub(crate) fn digest_of(mut source: impl Read) -> io::Result<Digest> {
-    let mut hasher = Hasher::new();
-    let mut buffer = vec![0; 1 << 18];
-    loop {
-        match source.read(&mut buffer)? {
-            0 => return Ok(hasher.finish()),
-            count => hasher.update(&buffer[..count]),
-        }
-    }
-}
-
 /// Reads a stored blob. If it is damaged, the read that would return its last bytes fails, and the
 /// blob is deleted.
 pub struct BlobReader {

@@ -41,7 +41,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::SystemTime;
 
-pub(crate) use blobs::{blob_key, digest_of};
+pub(crate) use blobs::blob_key;
 pub(crate) use index::without_repetition;
 pub(crate) use records::Records;
 pub(crate) use staging::{Staging, download_key};

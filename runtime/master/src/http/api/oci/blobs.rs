@@ -45,21 +45,14 @@ pub(super) async fn get(asked: &Asked<'_>, digest: &str) -> Result<Response, Pro
     let found = asked.query(question(asked, digest)).await??;
     let range = asked.head.headers.get(header::RANGE);
     let (head, body) = download(asked, &found, range).await?.into_parts();
-    let mut response = if head.status.is_success() {
-        (headers, ranges, body).into_response()
-    } else {
-        let text = format!(
-            "The range is outside the blob's {} bytes.",
-            found.blob.bytes
-        );
-        let range = [(
-            header::CONTENT_RANGE,
-            format!("bytes */{}", found.blob.bytes),
-        )];
+    if !head.status.is_success() {
+        let bytes = found.blob.bytes;
+        let text = format!("The range is outside the blob's {bytes} bytes.");
+        let range = [(header::CONTENT_RANGE, format!("bytes */{bytes}"))];
         let problem = Problem::new(head.status, Code::SizeInvalid, text);
         return Ok((range, problem).into_response());
-    };
-    *response.status_mut() = head.status;
+    }
+    let mut response = (head.status, headers, ranges, body).into_response();
     for name in [header::CONTENT_LENGTH, header::CONTENT_RANGE] {
         if let Some(value) = head.headers.get(&name) {
             response.headers_mut().insert(name, value.clone());
