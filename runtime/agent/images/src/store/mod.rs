@@ -283,7 +283,8 @@ impl Store {
             opaque: unpacked.opaque,
             implied_directories: unpacked.implied_directories,
         };
-        let moved = records::write(&staging.path().join("layer.json"), &record)
+        // The move flushes the record together with the files.
+        let moved = records::write_unsynced(&staging.path().join("layer.json"), &record)
             .and_then(|()| staging.move_to(&self.layer_directory(diff_id)));
         moved.map_err(Error::storage(format!("keep layer {diff_id}")))?;
         self.index.lock().layers.insert(*diff_id, record);

@@ -23,6 +23,12 @@ pub(super) fn write<T: Serialize>(path: &Path, record: &T) -> io::Result<()> {
     sync_parent(path)
 }
 
+/// Replaces a record atomically, but leaves it to the caller to flush it to the disk.
+pub(super) fn write_unsynced<T: Serialize>(path: &Path, record: &T) -> io::Result<()> {
+    let (_, new) = write_new(path, record)?;
+    fs::rename(new, path)
+}
+
 fn write_new<T: Serialize>(path: &Path, record: &T) -> io::Result<(File, PathBuf)> {
     let new = path.with_added_extension(NEW);
     let mut file = File::create(&new)?;
@@ -87,8 +93,7 @@ impl Records {
         if !self.volatile {
             return write(&path, record);
         }
-        let (_, new) = write_new(&path, record)?;
-        fs::rename(new, path)
+        write_unsynced(&path, record)
     }
 
     /// Records a use of the image, by setting the modification time of the record `key` to the
