@@ -41,7 +41,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::SystemTime;
 
-pub(crate) use blobs::{blob_key, digest_of};
+pub(crate) use blobs::blob_key;
 pub(crate) use index::without_repetition;
 pub(crate) use records::Records;
 pub(crate) use staging::{Staging, download_key};
@@ -283,7 +283,8 @@ impl Store {
             opaque: unpacked.opaque,
             implied_directories: unpacked.implied_directories,
         };
-        let moved = records::write(&staging.path().join("layer.json"), &record)
+        // The move flushes the record together with the files.
+        let moved = records::write_unsynced(&staging.path().join("layer.json"), &record)
             .and_then(|()| staging.move_to(&self.layer_directory(diff_id)));
         moved.map_err(Error::storage(format!("keep layer {diff_id}")))?;
         self.index.lock().layers.insert(*diff_id, record);

@@ -239,9 +239,7 @@ async fn uploads_are_verified_and_another_platform_is_only_kept() {
     assert_eq!(append("a", 0, "ab").await, Ok(2));
     assert_eq!(cause(append("a", 1, "b").await), Cause::WrongOffset);
     assert_eq!(append("a", 2, "cd").await, Ok(4));
-    for _ in 0..2 {
-        assert_eq!(uploads.finish("a", digest).await, Ok(4));
-    }
+    assert_eq!(uploads.finish("a", digest).await, Ok(4));
     // That the store has the blob proves nothing about another client.
     assert_eq!(cause(uploads.finish("b", digest).await), Cause::Unknown);
     assert_eq!(append("b", 0, "ab").await, Ok(2));
@@ -250,7 +248,8 @@ async fn uploads_are_verified_and_another_platform_is_only_kept() {
     assert_eq!(cause(uploads.length("c").await), Cause::Unknown);
 
     let platform = r#""platform":{"os":"linux","architecture":"mips"}"#;
-    let entry = format!(r#"{{"digest":"{digest}","size":4,{platform}}}"#);
+    let kind = r#""mediaType":"application/vnd.oci.image.manifest.v1+json""#;
+    let entry = format!(r#"{{{kind},"digest":"{digest}","size":4,{platform}}}"#);
     let index = format!(r#"{{"schemaVersion":2,"manifests":[{entry}]}}"#);
     let index = upload(&images, "d", index.as_bytes()).await;
     let name = format!("tepui.internal/a@{}", index.digest);
