@@ -6,6 +6,7 @@ use crate::definition::{PathId, Version};
 use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
+use tepui_core::access::{Action, Object, Rights};
 use tepui_core::time::Wall;
 
 /// Makes the changes of an [`super::Intent`] a release. They must be whole definitions, or one
@@ -48,7 +49,7 @@ impl ReleaseOrder {
     /// around all. If that is the root, it is the first one. `None` unless all changes are whole
     /// definitions.
     #[must_use]
-    pub fn default_project(changes: &[Change]) -> Option<PathId> {
+    pub(crate) fn default_project(changes: &[Change]) -> Option<PathId> {
         let mut ids = Vec::new();
         for change in changes {
             ids.extend(change.defined_ids()?);
@@ -129,6 +130,14 @@ impl Release {
         self.groups.iter().any(has_group)
             || (self.members.iter()).any(|(id, _)| other.member(id).is_some())
             || (self.members.is_empty() && other.members.is_empty())
+    }
+
+    /// Whether `rights` cover all its groups, apps and jobs.
+    pub(crate) fn is_covered_by(&self, rights: &Rights) -> bool {
+        let may_update = |name: &str| rights.allows(Action::UpdateApps, &Object::app(name));
+        (self.groups.iter()).all(|group| may_update(&group.id.guarded_members()))
+            && self.members.iter().all(|(id, _)| may_update(id.as_str()))
+            && (self.jobs.names()).all(|name| rights.allows(Action::UpdateJobs, &Object::job(name)))
     }
 }
 

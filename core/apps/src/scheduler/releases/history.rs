@@ -2,7 +2,7 @@
 
 use super::{Services, Turn};
 use crate::HandoverState;
-use crate::api::{Change, Error, Intent, Release, ReleaseOrigin, ReleaseState};
+use crate::api::{Change, Error, Intent, Release, ReleaseOrder, ReleaseOrigin, ReleaseState};
 use crate::catalog::{Draft, Proposal};
 use crate::definition::{Definition, PathId, Version};
 use alloc::collections::BTreeSet;
@@ -42,15 +42,86 @@ impl Services {
     /// not rolled back.
     #[must_use]
     pub fn current_release(&self, project: &PathId) -> Option<&Arc<Release>> {
-        let is_undone =
-            |state| matches!(state, ReleaseState::RollingBack | ReleaseState::RolledBack);
-        let stands = |one: &&Arc<Release>| match one.state {
+        let mut all = self.releases.of(project).iter();
+        all.rfind(|one| self.stands(one))
+    }
+
+    fn stands(&self, release: &Release) -> bool {
+        match release.state {
+            ReleaseState::RollingBack | ReleaseState::RolledBack => false,
             ReleaseState::Superseded | ReleaseState::Failed => {
-                one.version.is_some() && self.changed_since(one).is_empty()
+                release.version.is_some() && self.changed_since(release).is_empty()
             }
-            state => one.version.is_some() && !is_undone(state),
+            _ => release.version.is_some(),
+        }
+    }
+
+    /// The current release of the file that has all the apps `ids`, if `rights` cover all of it.
+    fn release_around(
+        &self,
+        project: &PathId,
+        ids: &[&PathId],
+        rights: &Rights,
+    ) -> Option<&Arc<Release>> {
+        let first = *ids.first()?;
+        let release = self.releases.of(project).iter().rfind(|one| {
+            let is_in_group = one.groups.iter().any(|group| group.id.contains(first));
+            (is_in_group || one.member(first).is_some()) && self.stands(one)
+        })?;
+        let has_all = ids.iter().all(|id| release.member(id).is_some());
+        (has_all && release.is_covered_by(rights)).then_some(release)
+    }
+
+    /// The project of changes that name none: the one that has last released all their apps, or
+    /// else the nearest around them. `None` unless all changes are whole definitions.
+    #[must_use]
+    pub fn default_project(&self, changes: &[Change], rights: &Rights) -> Option<PathId> {
+        let nearest = ReleaseOrder::default_project(changes)?;
+        let ids = Vec::from_iter(changes.iter().filter_map(Change::defined_ids).flatten());
+        let around = core::iter::successors(Some(nearest.clone()), PathId::parent);
+        // The root's project takes only the root group.
+        let around = around.filter(|project| !project.is_root());
+        let releases = around.filter_map(|project| self.release_around(&project, &ids, rights));
+        let newest = releases.max_by_key(|one| one.version);
+        Some(newest.map_or(nearest, |one| one.project.clone()))
+    }
+
+    /// Completes a release of some of a project's apps with the rest of the current one. Otherwise
+    /// a return to it would leave the other apps on a later version, or remove them.
+    pub(in crate::scheduler) fn complete_release(&self, release: &mut Release, rights: &Rights) {
+        if release.origin != ReleaseOrigin::Definitions || !release.groups.is_empty() {
+            return;
+        }
+        let ids = Vec::from_iter(release.members.iter().map(|(id, _)| id));
+        let Some(whole) = self.release_around(&release.project, &ids, rights) else {
+            return;
         };
-        self.releases.of(project).iter().rev().find(stands)
+        let mut rest = self.definitions_of(whole);
+        rest.retain(|one| {
+            release.member(&one.app.id).is_none() && self.catalog.app(&one.app.id).is_some()
+        });
+        (release.members).extend(rest.iter().map(|one| (one.app.id.clone(), one.version)));
+        release.members.sort();
+        release.groups.clone_from(&whole.groups);
+        // A release that has waited for its images is planned again with the jobs that it got here.
+        if let Some(good) = self.last_good_beside(whole)
+            && ((release.jobs.is_empty() && !release.jobs.is_complete())
+                || release.jobs.definitions().eq(good.jobs.definitions()))
+        {
+            release.jobs.clone_from(&good.jobs);
+        }
+        let mut images = BTreeSet::from_iter(rest.iter().flat_map(|one| one.app.pinned_uses()));
+        let of_jobs = release.jobs.pins();
+        images.extend(of_jobs.map(|(used, digest)| (used.clone(), String::from(digest))));
+        // A tag may now have two digests. The file's own must stay the first.
+        images.retain(|image| !release.images.contains(image));
+        release.images.extend(images);
+    }
+
+    /// The last release of the same file that has succeeded. Its jobs are the deployed ones.
+    fn last_good_beside(&self, release: &Release) -> Option<&Arc<Release>> {
+        let mut all = self.releases.of(&release.project).iter();
+        all.rfind(|one| one.state == ReleaseState::Succeeded && one.overlaps(release))
     }
 
     /// The apps of a release that have other definitions now, apart from their numbers of

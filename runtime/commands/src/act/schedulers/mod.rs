@@ -400,15 +400,12 @@ fn await_outcome(
     of: &Scheduler,
     waiting: Waiting,
 ) -> Result<Outcome, Failure> {
-    // For a single app, the number would only distract.
-    if let Some(name) = done.release.as_ref().filter(|name| name.is_new)
-        && !matches!(change, Change::PutApp { .. } | Change::PutPod { .. })
+    // For an app that is its own project, the number would only distract.
+    let is_single = matches!(change, Change::PutApp { .. } | Change::PutPod { .. });
+    if let Some(name) = &done.release
+        && (!is_single || name.project != absolute(change.name()))
     {
-        let project = session.shown(&name.project);
-        session.hint(format_args!(
-            "This is release {} of {project}.",
-            name.number
-        ));
+        release::announce(session, name);
     }
     if waiting.no_wait {
         return Ok(Outcome::Open);

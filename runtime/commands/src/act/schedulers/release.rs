@@ -42,6 +42,14 @@ pub fn with_message(message: Option<&str>) -> ReleaseOptions {
     }
 }
 
+/// Names the release that a change has made, unless it only repeats the current one.
+pub fn announce(session: &mut Session<'_, '_>, name: &ReleaseName) {
+    if name.is_new {
+        let (number, project) = (name.number, session.shown(&name.project));
+        session.hint(format_args!("This is release {number} of {project}."));
+    }
+}
+
 /// What a release waits for, and the details.
 type Progress<'a> = (&'static str, Option<&'a str>);
 

@@ -155,6 +155,34 @@ fn the_rollback_of_a_list_removes_only_the_apps_that_it_has_created_since() {
 }
 
 #[test]
+fn the_file_of_one_app_makes_a_whole_release_of_its_project() {
+    let one = |id, image| release_of("/shop", put(&running(id, image)));
+    let both = |image| file(&[running(WEB, image), running(WORKER, image)]);
+    let mut shop = Shop::new();
+    shop.deploy(with_jobs(both("shop:1"), &["report"], "shop:1"));
+    let project_of = |id, rights| {
+        let changes = one(id, "shop:2").changes;
+        shop.services().default_project(&changes, &rights).unwrap()
+    };
+    assert_eq!(project_of(WEB, Rights::all()), path("/shop"));
+    assert_eq!(project_of(DB, Rights::all()), path(DB));
+    assert_eq!(project_of(WEB, team(WEB)), path(WEB));
+
+    shop.deploy(one(WEB, "shop:2"));
+    shop.deploy(one(WORKER, "shop:3"));
+    assert!(!shop.apply(one(WEB, "shop:2")).release.unwrap().is_new);
+    assert_eq!(shop.release(3).jobs, shop.release(1).jobs);
+    assert_eq!(shop.release(3).images.len(), 3);
+    shop.run(8);
+    shop.deploy(both("shop:4"));
+    for (number, images) in [(3, [2, 3]), (2, [2, 1]), (1, [1, 1])] {
+        assert_eq!(shop.target(), Some(number));
+        shop.deploy(rollback(number));
+        assert_eq!([WEB, WORKER].map(|id| shop.images(id)[0]), images);
+    }
+}
+
+#[test]
 fn only_a_prediction_accepts_an_image_that_was_never_pushed() {
     let mut shop = Shop::new();
     let predicted = Intent::of(put(&running(WEB, "tepui.internal/shop/web:1")), false);

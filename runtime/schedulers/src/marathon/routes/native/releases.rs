@@ -89,7 +89,7 @@ impl Facts {
         let images = self.release.images.iter().take(Row::LISTED_MAX);
         let images = images.map(|(used, digest)| {
             let apps = self.definitions.iter().map(|one| &one.app);
-            let apps = apps.filter(|app| app.pins.contains_key(&used.name));
+            let apps = apps.filter(|app| app.pins.get(&used.name) == Some(digest));
             ReleasedImage {
                 name: used.name.clone(),
                 digest: digest.clone(),

@@ -245,7 +245,7 @@ impl ParsedOrder {
         }
         if let Some(mut order) = self.release {
             let named = Some(order.project.clone()).filter(|id| !id.is_root());
-            let of_definitions = ReleaseOrder::default_project(&intent.changes);
+            let of_definitions = services.default_project(&intent.changes, author.rights());
             if let Some(id) = project.or(of_definitions.map(|usual| named.unwrap_or(usual))) {
                 order.project = id;
                 intent.release = Some(Box::new(order));
