@@ -12,7 +12,7 @@ use tepui_api::schedulers::releases::{Release, Releases};
 /// Flags of `tepui releases`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Flags {
-    /// A group, a Compose project or an app [default: the newest release of each project].
+    /// A group, a Compose project, an app or a job [default: the newest release of each project].
     #[arg(value_name = "PROJECT")]
     project: Option<String>,
     /// Show this release, with its differences and images.

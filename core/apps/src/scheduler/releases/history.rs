@@ -1,16 +1,16 @@
 //! The kept releases: rollbacks to them, their jobs, their removal, and queries.
 
 use super::{Services, Turn};
-use crate::HandoverState;
 use crate::api::{Change, Error, Intent, Release, ReleaseOrder, ReleaseOrigin, ReleaseState};
 use crate::catalog::{Draft, Proposal};
 use crate::definition::{Definition, PathId, Version};
+use crate::{HandoverState, ReleasedJobs};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use tepui_core::access::Rights;
+use tepui_core::access::{Action, Object, Rights};
 
 /// How many releases of a project are kept, unless [`crate::Config::versions_max`] is lower.
 const RELEASES_MAX: usize = 20;
@@ -84,6 +84,46 @@ impl Services {
         let releases = around.filter_map(|project| self.release_around(&project, &ids, rights));
         let newest = releases.max_by_key(|one| one.version);
         Some(newest.map_or(nearest, |one| one.project.clone()))
+    }
+
+    /// The project of only jobs that has `job`, if `rights` allow to view it.
+    #[must_use]
+    pub fn project_of_job(&self, job: &str, rights: &Rights) -> Option<PathId> {
+        let root = PathId::root();
+        let found = self.releases(&root).find(|(project, all)| {
+            all.iter().all(|one| one.members.is_empty())
+                && (all.iter()).any(|one| one.jobs.names().any(|name| name == job))
+                && rights.allows(Action::ViewApps, &Object::app(project.as_str()))
+        });
+        found.map(|(project, _)| project.clone())
+    }
+
+    /// The project of a release that has only `jobs`, and names none. A new one is named after the
+    /// first job, and lies where `rights` allow. `None` if no such id is valid and free of apps.
+    #[must_use]
+    pub fn default_project_of_jobs(&self, jobs: &ReleasedJobs, rights: &Rights) -> Option<PathId> {
+        if let Some(known) = jobs
+            .names()
+            .find_map(|job| self.project_of_job(job, rights))
+        {
+            return Some(known);
+        }
+        let words = jobs
+            .names()
+            .next()?
+            .split(|c: char| !c.is_ascii_alphanumeric());
+        let name = Vec::from_iter(words.filter(|word| !word.is_empty())).join("-");
+        let name = name.to_ascii_lowercase();
+        let mut starts = rights.apps.iter().filter_map(|one| one.strip_suffix('%'));
+        let start = match rights.allows(Action::UpdateApps, &Object::app(&format!("/{name}"))) {
+            true => "/",
+            false => starts.next().unwrap_or("/"),
+        };
+        let ids = ["", "-job"].map(|end| PathId::parse(&format!("{start}{name}{end}")));
+        let mut ids = ids.into_iter().flatten();
+        ids.find(|id| {
+            !id.is_root() && self.catalog.app(id).is_none() && !self.catalog.has_group(id)
+        })
     }
 
     /// Completes a release of some of a project's apps with the rest of the current one. Otherwise

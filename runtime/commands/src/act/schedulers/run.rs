@@ -4,7 +4,7 @@ use super::compose::{self, ComposeFlags};
 use super::file::{File, read_bytes};
 use super::flow::{self, Intent};
 use super::once::{self, OnceFlags};
-use super::release::ReleaseFlags;
+use super::release::{ReleaseFlags, announce};
 use super::{
     Common, DeployFlags, Outcome, StartEmpty, Waiting, await_outcome, make, report, unserved, wait,
 };
@@ -224,7 +224,7 @@ fn deploy_file(
         }
     }
     if changes.iter().all(|one| one.api() == Api::Chronos) {
-        record_jobs(session, &changes[0], &common);
+        record_jobs(session, &common);
     }
     if !waiting.no_wait {
         unserved::warn(session, &common.of, &changes, has_changed);
@@ -252,15 +252,13 @@ fn release_of(session: &mut Session<'_, '_>, changes: &[Change], flags: &Flags) 
 }
 
 /// Makes the release of a file that has only jobs. The app scheduler stores it.
-fn record_jobs(session: &mut Session<'_, '_>, first: &Change, common: &Common) {
+fn record_jobs(session: &mut Session<'_, '_>, common: &Common) {
     let Some(release) = common.release.clone().filter(|one| !one.jobs.is_empty()) else {
         return;
     };
     let is_wanted = !release.project.is_empty() || !release.message.is_empty();
-    let project = match release.project.as_str() {
-        "" => tepui_compose::label(first.name()),
-        named => named.into(),
-    };
+    // The root stands for the default project.
+    let project = tepui_api::schedulers::absolute(&release.project);
     let options = ChangeOptions {
         release: Some(release),
         ..ChangeOptions::default()
@@ -271,11 +269,13 @@ fn record_jobs(session: &mut Session<'_, '_>, first: &Change, common: &Common) {
     };
     // The jobs are deployed, and the cluster may have no app scheduler that the user may call.
     let recorded = flow::send::<Done>(session, &Change::PutRelease { project }, &of, options);
-    if let Err(failure) = recorded
-        && (is_wanted || failure.cause == Some(ErrorCode::PermissionDenied))
-    {
-        let why = failure.message.trim_end_matches('.');
-        session.hint(format_args!("No release was made: {why}. See --project."));
+    match recorded.map(|done| done.release) {
+        Ok(Some(name)) => announce(session, &name),
+        Err(failure) if is_wanted || failure.cause == Some(ErrorCode::PermissionDenied) => {
+            let why = failure.message.trim_end_matches('.');
+            session.hint(format_args!("No release was made: {why}. See --project."));
+        }
+        _ => {}
     }
 }
 

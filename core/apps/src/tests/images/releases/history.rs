@@ -183,6 +183,33 @@ fn the_file_of_one_app_makes_a_whole_release_of_its_project() {
 }
 
 #[test]
+fn jobs_get_a_project_without_apps_that_their_author_may_change() {
+    let of_job = |job| {
+        let mut intent = with_jobs(file(&[]), &[job], "shop:1");
+        intent.changes.clear();
+        intent
+    };
+    let project_of = |shop: &Shop, job, rights| {
+        let jobs = of_job(job).release.unwrap().jobs;
+        let found = shop.services().default_project_of_jobs(&jobs, &rights);
+        found.unwrap()
+    };
+    let mut shop = Shop::with_releases(1);
+    assert_eq!(project_of(&shop, "shop", Rights::all()), path("/shop-job"));
+    let own = project_of(&shop, "Night_Job", team("/shop/%"));
+    assert_eq!(own, path("/shop/night-job"));
+
+    let mut intent = of_job("Night_Job");
+    intent.release.as_mut().unwrap().project = own.clone();
+    shop.deploy(intent);
+    assert_eq!(project_of(&shop, "Night_Job", Rights::all()), own);
+    let of_other = shop
+        .services()
+        .project_of_job("Night_Job", &team("/bank/%"));
+    assert_eq!(of_other, None);
+}
+
+#[test]
 fn only_a_prediction_accepts_an_image_that_was_never_pushed() {
     let mut shop = Shop::new();
     let predicted = Intent::of(put(&running(WEB, "tepui.internal/shop/web:1")), false);

@@ -143,12 +143,24 @@ impl Facts {
     }
 }
 
+/// The project with this id, or else that of the job with this name.
+pub fn project_named(services: &Services, caller: &Caller, name: &str) -> Result<PathId, Error> {
+    let id = existing("Project", name);
+    let is_taken =
+        |id: &PathId| services.releases(id).next().is_some() || services.stored_app(id).is_some();
+    if id.as_ref().is_ok_and(is_taken) {
+        return id;
+    }
+    let of_job = services.project_of_job(name.trim_matches('/'), caller.rights());
+    of_job.map_or(id, Ok)
+}
+
 fn read(
     services: &Services,
     caller: &Caller,
-    path: &PathId,
     question: &ListReleases,
 ) -> Result<Vec<Facts>, Error> {
+    let path = &project_named(services, caller, &question.project)?;
     let chosen = |number: u32| {
         let found = services.release(path, number).ok();
         let found = found.filter(|one| is_visible(services, caller, one));
@@ -184,9 +196,8 @@ fn read(
 }
 
 pub async fn list(call: &Call, question: ListReleases) -> Result<Releases, Error> {
-    let path = existing("Project", &question.project)?;
     let caller = call.caller.clone();
-    let read = call.read(move |services, _| read(services, &caller, &path, &question));
+    let read = call.read(move |services, _| read(services, &caller, &question));
     let facts = read.await??;
     let definitions: usize = facts.iter().map(|one| one.definitions.len()).sum();
     aside(definitions << 10, move || Releases {

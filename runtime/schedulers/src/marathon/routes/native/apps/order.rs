@@ -5,6 +5,7 @@ use crate::hints::Hints;
 use crate::marathon::error::Error;
 use crate::marathon::routes::call::{Call, aside, existing, valid};
 use crate::marathon::routes::intents::Author;
+use crate::marathon::routes::native::releases::project_named;
 use crate::marathon::routes::pending::PendingChange;
 use crate::marathon::routes::rights::sees;
 use crate::marathon::routes::snapshot::find_version;
@@ -48,8 +49,9 @@ enum Parsed {
     Control(String, Control),
     Rollback(DeploymentId),
     Cancel(DeploymentId),
-    /// Holds the number of a release, if the user has chosen one.
-    RollbackProject(PathId, Option<u32>),
+    /// Holds a project or a job, and the number of a release if the user has chosen one.
+    RollbackProject(String, Option<u32>),
+    /// The root stands for the default project.
     PutRelease(PathId),
 }
 
@@ -193,7 +195,8 @@ impl ParsedOrder {
                         Target::App(id)
                     }
                 }
-                Parsed::RollbackProject(id, number) => {
+                Parsed::RollbackProject(name, number) => {
+                    let id = project_named(services, &author.caller, &name)?;
                     super::release::roll_back(services, author, &id, number, &mut intent)?;
                     if let [Change::RestoreRelease(..)] = intent.changes[..] {
                         project = Some(id.clone());
@@ -201,6 +204,7 @@ impl ParsedOrder {
                     Target::Group(id)
                 }
                 Parsed::PutRelease(id) => {
+                    let id = super::release::of_jobs(services, author, id, self.release.as_ref())?;
                     project = Some(id.clone());
                     Target::Group(id)
                 }
@@ -297,10 +301,8 @@ fn parse(change: &Ordered, volumes: &BTreeSet<PathId>, hints: &Hints) -> Result<
             let id = existing("Group", name)?;
             Parsed::OfGroup(id.clone(), Change::DeleteGroup(id))
         }
-        Ordered::RollbackProject { to, .. } => {
-            Parsed::RollbackProject(existing("Project", name)?, *to)
-        }
-        Ordered::PutRelease { .. } => Parsed::PutRelease(valid(name)?),
+        Ordered::RollbackProject { to, .. } => Parsed::RollbackProject(name.to_string(), *to),
+        Ordered::PutRelease { .. } => Parsed::PutRelease(super::release::valid_project(name)?),
         Ordered::Promote { early, .. } => control(Control::Promote { force: *early }),
         Ordered::Pause { .. } => control(Control::Pause),
         Ordered::Resume { .. } => control(Control::Resume),

@@ -3,7 +3,7 @@
 
 use crate::chronos::{permit_released_jobs, released_jobs};
 use crate::marathon::error::Error;
-use crate::marathon::routes::call::{Call, aside, valid};
+use crate::marathon::routes::call::{Call, aside};
 use crate::marathon::routes::intents::Author;
 use crate::marathon::routes::rights::sees;
 use serde_json::{Value, json};
@@ -14,6 +14,28 @@ use tepui_apps::{
 };
 use tepui_core::access::Action;
 
+/// Unlike the error for a definition's id, this one does not point into the file.
+pub fn valid_project(name: &str) -> Result<PathId, Error> {
+    PathId::parse(name).map_err(|why| {
+        let name = tepui_http::excerpt(name);
+        Error::bad_request(format!("The project '{name}' is invalid: {why}."))
+    })
+}
+
+/// The project of a release that has only jobs: `named`, unless that is the root.
+pub fn of_jobs(
+    services: &Services,
+    author: &Author,
+    named: PathId,
+    order: Option<&ReleaseOrder>,
+) -> Result<PathId, Error> {
+    if !named.is_root() {
+        return Ok(named);
+    }
+    let usual = order.and_then(|one| services.default_project_of_jobs(&one.jobs, author.rights()));
+    usual.ok_or_else(|| Error::bad_request("No project can be named after these jobs. Name one."))
+}
+
 /// The order for a release. Its project is the root if the options name none.
 pub async fn parse(call: &Call, options: &ReleaseOptions) -> Result<ReleaseOrder, Error> {
     let images_from = match options.images_from.split_once(':') {
@@ -21,9 +43,9 @@ pub async fn parse(call: &Call, options: &ReleaseOptions) -> Result<ReleaseOrder
         Some((project, number)) => {
             let why = "images_from must be a project, or one of its releases as in /staging:7.";
             let number = number.parse().map_err(|_| Error::bad_request(why))?;
-            Some((valid(project)?, Some(number)))
+            Some((valid_project(project)?, Some(number)))
         }
-        None => Some((valid(&options.images_from)?, None)),
+        None => Some((valid_project(&options.images_from)?, None)),
     };
     let own = options.clone();
     let caller = call.caller.clone();
@@ -40,7 +62,7 @@ pub async fn parse(call: &Call, options: &ReleaseOptions) -> Result<ReleaseOrder
     let jobs = aside(options.jobs.len() << 10, read).await?;
     let claimed = Some(tepui_http::excerpt(&options.author)).filter(|name| !name.is_empty());
     Ok(ReleaseOrder {
-        project: valid(&format!("/{}", options.project))?,
+        project: valid_project(&options.project)?,
         author: call.caller.name().map(String::from).or(claimed),
         message: options.message.clone(),
         jobs: jobs.map_err(|refusal| Error::new(refusal.0, refusal.1))?,
