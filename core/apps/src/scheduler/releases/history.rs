@@ -11,6 +11,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use tepui_core::access::{Action, Object, Rights};
+use tepui_core::words::some_of;
 
 /// How many releases of a project are kept, unless [`crate::Config::versions_max`] is lower.
 const RELEASES_MAX: usize = 20;
@@ -254,7 +255,32 @@ impl Services {
         })
     }
 
-    /// Names the steps that have run since the release that `changes` roll back to.
+    /// Says what a rollback to `target` does with jobs. No plan shows that.
+    fn job_hints(&self, target: &Release) -> Vec<String> {
+        let number = target.number;
+        let mut hints = Vec::new();
+        if !target.jobs.is_empty() {
+            let jobs = some_of(target.jobs.names());
+            hints.push(format!("These jobs return to release {number}: {jobs}."));
+        }
+        let Some(deployed) = self.last_good_beside(target) else {
+            return hints;
+        };
+        let kept = BTreeSet::from_iter(target.jobs.names());
+        let others = some_of(deployed.jobs.names().filter(|name| !kept.contains(name)));
+        if !others.is_empty() {
+            let fate = match target.jobs.is_complete() && deployed.jobs.is_complete() {
+                true => "are deleted",
+                false => "stay as they are",
+            };
+            hints.push(format!(
+                "These jobs are not in release {number}, and {fate}: {others}."
+            ));
+        }
+        hints
+    }
+
+    /// Names the steps that have run since the release that `changes` roll back to, and its jobs.
     pub(in crate::scheduler) fn rollback_hints(&self, changes: &[Change]) -> Vec<String> {
         let Some(target) = self.restored_by(changes) else {
             return Vec::new();
@@ -276,6 +302,7 @@ impl Services {
             )
         };
         let mut hints = Vec::from_iter(self.steps_since(members, since).take(10).map(hint));
+        hints.extend(self.job_hints(target));
         if target.state != ReleaseState::Succeeded {
             hints.push(format!(
                 "Release {number} has not succeeded. {}",

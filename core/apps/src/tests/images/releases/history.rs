@@ -251,8 +251,11 @@ fn jobs_are_handed_over_when_their_release_has_succeeded() {
     shop.refuses(untested, "has not succeeded");
     shop.deploy(with_jobs(file(&project("shop:3")), &[], "shop:3"));
     assert!(digests(&shop).is_empty());
-    shop.deploy(rollback(1));
+    let back = shop.deploy(rollback(1));
+    assert!(mentions(&back, "These jobs return to release 1: report."));
     assert_eq!(digests(&shop), [blob(1).digest]);
+    assert!(mentions(&shop.deploy(rollback(4)), "are deleted: report."));
+    shop.deploy(rollback(1));
     shop.submit(Intent::of(Change::DeleteGroup(path("/shop")), false));
     assert!(shop.handover().unwrap().jobs.is_empty());
 }
