@@ -114,9 +114,9 @@ fn list(session: &mut Session<'_, '_>, listed: &Releases) -> Result<(), Failure>
         .filter(|one| !one.changed_since.is_empty())
     {
         let apps = session.shown(&release.changed_since.join(", "));
-        let number = release.number;
+        let (number, project) = (release.number, session.shown(&release.project));
         session.hint(format_args!(
-            "Changed since release {number}, without one: {apps}."
+            "Changed since release {number} of {project}, without one: {apps}."
         ));
     }
     Ok(())

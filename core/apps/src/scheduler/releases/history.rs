@@ -179,6 +179,23 @@ impl Services {
         changed.map(|(id, _)| id.clone()).collect()
     }
 
+    /// The apps in a release's groups that it lacks, as after a change through Marathon's API.
+    #[must_use]
+    pub fn added_since(&self, release: &Release) -> Vec<PathId> {
+        let mut added = Vec::new();
+        for group in &release.groups {
+            // A file without a list of subgroups leaves those to other files.
+            let is_listed =
+                |id: &PathId| group.groups.is_some() || id.parent().as_ref() == Some(&group.id);
+            let ids = self.catalog.apps(&group.id).map(|one| &one.app.id);
+            added.extend(
+                ids.filter(|id| is_listed(id) && release.member(id).is_none())
+                    .cloned(),
+            );
+        }
+        added
+    }
+
     /// The release to which a project returns by default: the last good one before the current
     /// one. Repeated rollbacks go further back, and not forth again.
     #[must_use]

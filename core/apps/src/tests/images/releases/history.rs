@@ -76,6 +76,8 @@ fn a_rollback_reaches_what_was_found_and_leaves_the_apps_that_no_file_has_named(
     }
     shop.deploy(file(&[running(WEB, "shop:2")]));
     assert_eq!(shop.release(1).origin, ReleaseOrigin::Found);
+    shop.submit(Intent::of(put(&app(DB, 1)), false));
+    assert_eq!(shop.services().added_since(shop.release(2)), [path(DB)]);
     assert_eq!(shop.target(), Some(1));
     shop.deploy(rollback(1));
     for id in [WEB, WORKER, "/shop/tools/admin"] {

@@ -39,13 +39,30 @@ fn names<'a>(ids: impl IntoIterator<Item = &'a PathId>) -> Vec<String> {
     first.map(PathId::to_string).collect()
 }
 
+/// The definition without the digest of its image's sources, which `tepui run` adds.
+fn as_written(definition: &Definition) -> Definition {
+    const BUILD_LABEL: &str = "TEPUI_BUILD";
+    let mut written = definition.clone();
+    if written.app.labels.contains_key(BUILD_LABEL) {
+        Arc::make_mut(&mut written.app).labels.remove(BUILD_LABEL);
+    }
+    written
+}
+
 impl Facts {
-    fn read(services: &Services, release: &Arc<Release>, earlier: Option<&Arc<Release>>) -> Facts {
+    fn read(
+        services: &Services,
+        caller: &Caller,
+        release: &Arc<Release>,
+        earlier: Option<&Arc<Release>>,
+    ) -> Facts {
         let current = services.current_release(&release.project);
         let is_current = current.is_some_and(|one| one.number == release.number);
         let mut changed_since = Vec::new();
         if is_current {
-            changed_since = names(&services.changed_since(release));
+            let mut ids = services.changed_since(release);
+            ids.extend(services.added_since(release));
+            changed_since = names(ids.iter().filter(|id| sees(caller, id)));
         }
         let why = Some(release.why.clone()).filter(|why| !why.is_empty());
         let row = Row {
@@ -109,7 +126,7 @@ impl Facts {
             return Vec::new();
         }
         let by_id = |all: &'_ [Arc<Definition>]| {
-            BTreeMap::from_iter(all.iter().map(|one| (one.app.id.clone(), Arc::clone(one))))
+            BTreeMap::from_iter(all.iter().map(|one| (one.app.id.clone(), as_written(one))))
         };
         let new = by_id(&self.definitions);
         let old = self.earlier.as_ref().map(|(_, all)| by_id(all));
@@ -186,7 +203,7 @@ fn read(
                     && one.overlaps(release)
                     && is_visible(services, caller, one)
             });
-            facts.push(Facts::read(services, release, since.or(last_good)));
+            facts.push(Facts::read(services, caller, release, since.or(last_good)));
         }
         if only.is_some() || facts.len() > Releases::ITEMS_MAX {
             break;
