@@ -82,7 +82,8 @@ pub(super) fn run(
         },
     };
     if options.once.is_some() {
-        return once::run(session, &loaded, &planner.scope, flags);
+        let others = || once::all_builds(&file, &options);
+        return once::run(session, &loaded, &others, &planner.scope, flags);
     }
     let mut guess = planner.guess(session, &loaded)?;
     let current = match guess.as_mut().and_then(Guess::take_current) {

@@ -8,12 +8,34 @@ use crate::failure::{Failure, code};
 use crate::session::Session;
 use serde_json::json;
 use std::collections::BTreeMap;
-use tepui_compose::{BUILD_LABEL, Build, Deployed, Loaded, Project, Scope};
+use tepui_compose::{BUILD_LABEL, Build, Deployed, Loaded, Options, Project, Scope};
 use tepui_core::access::{ImageName, one_off};
+use tepui_project::Disk;
+
+/// The builds of all services in the file. Only those that are needed report their mistakes.
+pub(super) fn all_builds(file: &str, options: &Options) -> Vec<Build> {
+    let options = Options {
+        once: None,
+        profiles: vec!["*".into()],
+        ..options.clone()
+    };
+    let loaded = tepui_compose::read(file, &Disk, &options);
+    loaded.map_or(Vec::new(), |one| one.translate(&Deployed::default()).builds)
+}
+
+/// The indices of those of `all` from which `build` starts.
+fn bases(build: &Build, all: &[Build]) -> Vec<usize> {
+    let same = all.iter().find(|other| {
+        (&other.context, &other.dockerfile) == (&build.context, &build.dockerfile)
+            && (&other.inline, &other.flags) == (&build.inline, &build.flags)
+    });
+    same.map_or(Vec::new(), |other| other.bases.clone())
+}
 
 pub(super) fn run(
     session: &mut Session<'_, '_>,
     loaded: &Loaded<'_>,
+    all_builds: &dyn Fn() -> Vec<Build>,
     scope: &Scope<'_>,
     flags: &Flags,
 ) -> Result<(), Failure> {
@@ -32,8 +54,10 @@ pub(super) fn run(
         return Err(Failure::new(code::FAILED, why));
     }
     jobs::seal(session, &mut project, scope)?;
-    for build in project.builds.clone() {
-        provide_image(session, &mut project, &build, &deployed, flags)?;
+    for mut build in project.builds.clone() {
+        let all = all_builds();
+        build.bases = bases(&build, &all);
+        provide_image(session, &mut project, &build, &all, &deployed, flags)?;
     }
     let mut definition = jobs::definitions(&project, flags)?.remove(0);
     // With this name, the permission to deploy the service is enough.
@@ -47,23 +71,26 @@ fn provide_image(
     session: &mut Session<'_, '_>,
     project: &mut Project,
     build: &Build,
+    all: &[Build],
     deployed: &Deployed,
     flags: &Flags,
 ) -> Result<(), Failure> {
     if !flags.compose.build
-        && let Some(image) = running_image(build, deployed)
+        && let Some(image) = running_image(build, all, deployed)
     {
         project.set_image(build, image, None);
     } else if flags.common.consent.dry_run {
         set_placeholder(project, build);
     } else {
-        let mut builder = Builder::find(flags.compose.builder.as_deref(), &project.builds)?;
+        let mut builder = Builder::find(flags.compose.builder.as_deref(), all)?;
         project.set_image(build, &builder.build_and_push(session, build)?, None);
     }
     Ok(())
 }
 
-fn running_image<'a>(build: &Build, deployed: &'a Deployed) -> Option<&'a str> {
+fn running_image<'a>(build: &Build, all: &[Build], deployed: &'a Deployed) -> Option<&'a str> {
+    let needed = build.bases.iter().max().map_or(0, |last| last + 1);
+    let of_bases = sources::digests(&all[..needed]);
     // The digest of the sources includes the repository, which is named after a service.
     let mut digests = BTreeMap::new();
     deployed.apps.values().find_map(|app| {
@@ -75,8 +102,32 @@ fn running_image<'a>(build: &Build, deployed: &'a Deployed) -> Option<&'a str> {
                 repository: repository.into(),
                 ..build.clone()
             };
-            sources::digests(&[renamed]).remove(0)
+            sources::digest(&renamed, &of_bases)
         });
         (digest.as_deref() == Some(built_from)).then_some(image)
     })
+}
+
+#[test]
+fn a_service_that_runs_once_has_the_bases_of_its_build() {
+    let text = "name: shop
+services:
+  seed: {build: {dockerfile_inline: FROM base}}
+  base: {build: {dockerfile_inline: FROM scratch}, image: base, profiles: [build]}
+";
+    let directory = tempfile::tempdir().unwrap();
+    let file = tepui_project::absolute(&directory.path().join("compose.yaml"));
+    std::fs::write(&file, text).unwrap();
+    let options = Options {
+        once: Some(tepui_compose::Once {
+            service: "seed".into(),
+            command: Vec::new(),
+        }),
+        ..Options::default()
+    };
+    let loaded = tepui_compose::read(&file, &Disk, &options).unwrap();
+    let own = loaded.translate(&Deployed::default()).builds.remove(0);
+    let all = all_builds(&file, &options);
+    assert_eq!(bases(&own, &all), [0]);
+    assert_eq!(all[0].tags, ["base"]);
 }

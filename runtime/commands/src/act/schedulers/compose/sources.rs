@@ -20,7 +20,8 @@ pub(super) fn digests(builds: &[Build]) -> Vec<Option<String>> {
     digests
 }
 
-fn digest(build: &Build, earlier: &[Option<String>]) -> Option<String> {
+/// The same for one build. `earlier` has the digests of the builds that its bases refer to.
+pub(super) fn digest(build: &Build, earlier: &[Option<String>]) -> Option<String> {
     let mut sum = Context::new(&SHA256);
     let mut add = |bytes: &[u8]| {
         sum.update(&(bytes.len() as u64).to_be_bytes());

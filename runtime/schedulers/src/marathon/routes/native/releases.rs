@@ -102,15 +102,16 @@ impl Facts {
         }
     }
 
-    fn into_row(self) -> Row {
-        let images = self.release.images.iter().take(Row::LISTED_MAX);
+    /// `most` limits the images, and the apps of each.
+    fn into_row(self, most: usize) -> Row {
+        let images = self.release.images.iter().take(most);
         let images = images.map(|(used, digest)| {
             let apps = self.definitions.iter().map(|one| &one.app);
             let apps = apps.filter(|app| app.pins.get(&used.name) == Some(digest));
             ReleasedImage {
                 name: used.name.clone(),
                 digest: digest.clone(),
-                apps: names(apps.map(|app| &app.id)),
+                apps: apps.take(most).map(|app| app.id.to_string()).collect(),
             }
         });
         Row {
@@ -214,6 +215,8 @@ fn read(
 
 pub async fn list(call: &Call, question: ListReleases) -> Result<Releases, Error> {
     let caller = call.caller.clone();
+    // `--images-from` needs all images of its release.
+    let most = question.number.map_or(Row::LISTED_MAX, |_| usize::MAX);
     let read = call.read(move |services, _| read(services, &caller, &question));
     let facts = read.await??;
     let definitions: usize = facts.iter().map(|one| one.definitions.len()).sum();
@@ -223,7 +226,7 @@ pub async fn list(call: &Call, question: ListReleases) -> Result<Releases, Error
             facts
                 .into_iter()
                 .take(Releases::ITEMS_MAX)
-                .map(Facts::into_row),
+                .map(|one| one.into_row(most)),
         ),
         ..Releases::default()
     })
