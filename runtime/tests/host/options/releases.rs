@@ -127,7 +127,8 @@ fn a_project_ends_on_one_release() {
     shop.has_started(&["cache broken", "cache two", "migrate broken"]);
 
     push("three");
-    shop.run(0);
+    let repaired = shop.run(0);
+    assert!(!repaired.contains("a step whose failed"), "{repaired}");
     shop.has_started(&["cache three", "migrate three", "web three"]);
     builder.set("Volumes", json!({ "/data": {} }));
     let data = registry.push(&builder, "lib/data:1", &[]);
@@ -149,6 +150,7 @@ fn a_project_ends_on_one_release() {
     assert!(shop.tepui("releases /shop 1", 0).contains("first"));
     let page = http_get(site.host.master(), "/ui/releases?project=/shop").unwrap();
     assert!(String::from_utf8(page).unwrap().contains("Rollback to 1."));
+    shop.tepui("rollback /shop --to=", 2);
     let recording = site.host.path("recording");
     let replay = tepui().args(["sim", "replay"]).arg(recording).output();
     assert!(replay.as_ref().unwrap().status.success(), "{replay:?}");

@@ -19,6 +19,7 @@ use crate::session::Session;
 use crate::show::schedulers::Scheduler;
 use crate::text::command;
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use flow::{dry_run, make, report, request, send};
 use std::time::Duration;
 use tepui_api::change::{Change, Done};
@@ -132,7 +133,7 @@ pub struct Rollback {
     /// The number of a release in `tepui releases ID`, or an app's version by its time or its short
     /// name in `tepui apps ID`. By default, rolls back the deployment in progress, or else deploys
     /// the last different one that has worked.
-    #[arg(long = "to", value_name = "VERSION")]
+    #[arg(long = "to", value_name = "VERSION", value_parser = NonEmptyStringValueParser::new())]
     earlier: Option<String>,
     /// For a project: a note for `tepui releases`.
     #[arg(long, value_name = "TEXT")]

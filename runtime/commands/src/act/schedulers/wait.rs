@@ -11,7 +11,7 @@ use std::time::Duration;
 use tepui_api::change::Done;
 use tepui_api::error::ErrorCode;
 use tepui_api::schedulers::{
-    App, AppDetail, Deployment, FailedDeployment, JobDetail, Rollout, Rows, Run,
+    App, AppDetail, Deployment, FailedDeployment, JobDetail, LastRun, Rollout, Rows, Run,
 };
 use tepui_api::time::{Moment, SECOND};
 
@@ -128,7 +128,7 @@ impl Watch {
 
     pub fn show(&mut self, session: &mut Session<'_, '_>, progress: String, why: Option<&str>) {
         let now = session.now();
-        if progress != self.progress {
+        if progress != self.progress && !progress.is_empty() {
             session.hint(format_args!("{}", session.shown(progress.trim_end())));
             self.progress = progress;
         }
@@ -351,9 +351,12 @@ fn until_ended(
             let is_ready = app.progress.serving >= app.instances && app.progress.outdated == 0;
             (app.progress.pending, is_ready)
         });
+        // Until a step is launched, its outcome is that of its previous run.
+        let has_ended =
+            |run: &LastRun| ["succeeded", "failed", "reverted"].contains(&&*run.outcome);
         let apps = current
             .iter()
-            .filter(|app| !app.progress.pending)
+            .filter(|app| !app.progress.pending && !app.progress.step.iter().any(has_ended))
             .take(NAMED)
             .map(|app| {
                 let rollout = app
