@@ -16,9 +16,12 @@ use tepui_core::access::Action;
 
 /// Unlike the error for a definition's id, this one does not point into the file.
 pub fn valid_project(name: &str) -> Result<PathId, Error> {
-    PathId::parse(name).map_err(|why| {
-        let name = tepui_http::excerpt(name);
-        Error::bad_request(format!("The project '{name}' is invalid: {why}."))
+    PathId::parse(name).map_err(|_| {
+        Error::bad_request(format!(
+            "Invalid project '{}'. Use a short path of lower-case letters, digits and hyphens, \
+             such as /shop.",
+            tepui_http::excerpt(name)
+        ))
     })
 }
 
