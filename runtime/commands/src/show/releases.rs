@@ -12,7 +12,7 @@ use tepui_api::schedulers::releases::{Release, Releases};
 /// Flags of `tepui releases`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Flags {
-    /// A group, a Compose project or an app [default: the newest release of each project].
+    /// A group, a Compose project, an app or a job [default: the newest release of each project].
     #[arg(value_name = "PROJECT")]
     project: Option<String>,
     /// Show this release, with its differences and images.
@@ -114,9 +114,9 @@ fn list(session: &mut Session<'_, '_>, listed: &Releases) -> Result<(), Failure>
         .filter(|one| !one.changed_since.is_empty())
     {
         let apps = session.shown(&release.changed_since.join(", "));
-        let number = release.number;
+        let (number, project) = (release.number, session.shown(&release.project));
         session.hint(format_args!(
-            "Changed since release {number}, without one: {apps}."
+            "Changed since release {number} of {project}, without one: {apps}."
         ));
     }
     Ok(())

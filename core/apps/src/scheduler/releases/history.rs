@@ -1,16 +1,17 @@
 //! The kept releases: rollbacks to them, their jobs, their removal, and queries.
 
 use super::{Services, Turn};
-use crate::HandoverState;
-use crate::api::{Change, Error, Intent, Release, ReleaseOrigin, ReleaseState};
+use crate::api::{Change, Error, Intent, Release, ReleaseOrder, ReleaseOrigin, ReleaseState};
 use crate::catalog::{Draft, Proposal};
 use crate::definition::{Definition, PathId, Version};
+use crate::{HandoverState, ReleasedJobs};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use tepui_core::access::Rights;
+use tepui_core::access::{Action, Object, Rights};
+use tepui_core::words::some_of;
 
 /// How many releases of a project are kept, unless [`crate::Config::versions_max`] is lower.
 const RELEASES_MAX: usize = 20;
@@ -42,15 +43,126 @@ impl Services {
     /// not rolled back.
     #[must_use]
     pub fn current_release(&self, project: &PathId) -> Option<&Arc<Release>> {
-        let is_undone =
-            |state| matches!(state, ReleaseState::RollingBack | ReleaseState::RolledBack);
-        let stands = |one: &&Arc<Release>| match one.state {
+        let mut all = self.releases.of(project).iter();
+        all.rfind(|one| self.stands(one))
+    }
+
+    fn stands(&self, release: &Release) -> bool {
+        match release.state {
+            ReleaseState::RollingBack | ReleaseState::RolledBack => false,
             ReleaseState::Superseded | ReleaseState::Failed => {
-                one.version.is_some() && self.changed_since(one).is_empty()
+                release.version.is_some() && self.changed_since(release).is_empty()
             }
-            state => one.version.is_some() && !is_undone(state),
+            _ => release.version.is_some(),
+        }
+    }
+
+    /// The current release of the file that has all the apps `ids`, if `rights` cover all of it.
+    fn release_around(
+        &self,
+        project: &PathId,
+        ids: &[&PathId],
+        rights: &Rights,
+    ) -> Option<&Arc<Release>> {
+        let first = *ids.first()?;
+        let release = self.releases.of(project).iter().rfind(|one| {
+            let is_in_group = one.groups.iter().any(|group| group.id.contains(first));
+            (is_in_group || one.member(first).is_some()) && self.stands(one)
+        })?;
+        let has_all = ids.iter().all(|id| release.member(id).is_some());
+        (has_all && release.is_covered_by(rights)).then_some(release)
+    }
+
+    /// The project of changes that name none: the one that has last released all their apps, or
+    /// else the nearest around them. `None` unless all changes are whole definitions.
+    #[must_use]
+    pub fn default_project(&self, changes: &[Change], rights: &Rights) -> Option<PathId> {
+        let nearest = ReleaseOrder::default_project(changes)?;
+        let ids = Vec::from_iter(changes.iter().filter_map(Change::defined_ids).flatten());
+        let around = core::iter::successors(Some(nearest.clone()), PathId::parent);
+        // The root's project takes only the root group.
+        let around = around.filter(|project| !project.is_root());
+        let releases = around.filter_map(|project| self.release_around(&project, &ids, rights));
+        let newest = releases.max_by_key(|one| one.version);
+        Some(newest.map_or(nearest, |one| one.project.clone()))
+    }
+
+    /// The project of only jobs that has `job`, if `rights` allow to view it.
+    #[must_use]
+    pub fn project_of_job(&self, job: &str, rights: &Rights) -> Option<PathId> {
+        let root = PathId::root();
+        let found = self.releases(&root).find(|(project, all)| {
+            all.iter().all(|one| one.members.is_empty())
+                && (all.iter()).any(|one| one.jobs.names().any(|name| name == job))
+                && rights.allows(Action::ViewApps, &Object::app(project.as_str()))
+        });
+        found.map(|(project, _)| project.clone())
+    }
+
+    /// The project of a release that has only `jobs`, and names none. A new one is named after the
+    /// first job, and lies where `rights` allow. `None` if no such id is valid and free of apps.
+    #[must_use]
+    pub fn default_project_of_jobs(&self, jobs: &ReleasedJobs, rights: &Rights) -> Option<PathId> {
+        if let Some(known) = jobs
+            .names()
+            .find_map(|job| self.project_of_job(job, rights))
+        {
+            return Some(known);
+        }
+        let words = jobs
+            .names()
+            .next()?
+            .split(|c: char| !c.is_ascii_alphanumeric());
+        let name = Vec::from_iter(words.filter(|word| !word.is_empty())).join("-");
+        let name = name.to_ascii_lowercase();
+        let mut starts = rights.apps.iter().filter_map(|one| one.strip_suffix('%'));
+        let start = match rights.allows(Action::UpdateApps, &Object::app(&format!("/{name}"))) {
+            true => "/",
+            false => starts.next().unwrap_or("/"),
         };
-        self.releases.of(project).iter().rev().find(stands)
+        let ids = ["", "-job"].map(|end| PathId::parse(&format!("{start}{name}{end}")));
+        let mut ids = ids.into_iter().flatten();
+        ids.find(|id| {
+            !id.is_root() && self.catalog.app(id).is_none() && !self.catalog.has_group(id)
+        })
+    }
+
+    /// Completes a release of some of a project's apps with the rest of the current one. Otherwise
+    /// a return to it would leave the other apps on a later version, or remove them.
+    pub(in crate::scheduler) fn complete_release(&self, release: &mut Release, rights: &Rights) {
+        if release.origin != ReleaseOrigin::Definitions || !release.groups.is_empty() {
+            return;
+        }
+        let ids = Vec::from_iter(release.members.iter().map(|(id, _)| id));
+        let Some(whole) = self.release_around(&release.project, &ids, rights) else {
+            return;
+        };
+        let mut rest = self.definitions_of(whole);
+        rest.retain(|one| {
+            release.member(&one.app.id).is_none() && self.catalog.app(&one.app.id).is_some()
+        });
+        (release.members).extend(rest.iter().map(|one| (one.app.id.clone(), one.version)));
+        release.members.sort();
+        release.groups.clone_from(&whole.groups);
+        // A release that has waited for its images is planned again with the jobs that it got here.
+        if let Some(good) = self.last_good_beside(whole)
+            && ((release.jobs.is_empty() && !release.jobs.is_complete())
+                || release.jobs.definitions().eq(good.jobs.definitions()))
+        {
+            release.jobs.clone_from(&good.jobs);
+        }
+        let mut images = BTreeSet::from_iter(rest.iter().flat_map(|one| one.app.pinned_uses()));
+        let of_jobs = release.jobs.pins();
+        images.extend(of_jobs.map(|(used, digest)| (used.clone(), String::from(digest))));
+        // A tag may now have two digests. The file's own must stay the first.
+        images.retain(|image| !release.images.contains(image));
+        release.images.extend(images);
+    }
+
+    /// The last release of the same file that has succeeded. Its jobs are the deployed ones.
+    fn last_good_beside(&self, release: &Release) -> Option<&Arc<Release>> {
+        let mut all = self.releases.of(&release.project).iter();
+        all.rfind(|one| one.state == ReleaseState::Succeeded && one.overlaps(release))
     }
 
     /// The apps of a release that have other definitions now, apart from their numbers of
@@ -65,6 +177,23 @@ impl Services {
         };
         let changed = release.members.iter().filter(|member| !is_same(member));
         changed.map(|(id, _)| id.clone()).collect()
+    }
+
+    /// The apps in a release's groups that it lacks, as after a change through Marathon's API.
+    #[must_use]
+    pub fn added_since(&self, release: &Release) -> Vec<PathId> {
+        let mut added = Vec::new();
+        for group in &release.groups {
+            // A file without a list of subgroups leaves those to other files.
+            let is_listed =
+                |id: &PathId| group.groups.is_some() || id.parent().as_ref() == Some(&group.id);
+            let ids = self.catalog.apps(&group.id).map(|one| &one.app.id);
+            added.extend(
+                ids.filter(|id| is_listed(id) && release.member(id).is_none())
+                    .cloned(),
+            );
+        }
+        added
     }
 
     /// The release to which a project returns by default: the last good one before the current
@@ -143,7 +272,32 @@ impl Services {
         })
     }
 
-    /// Names the steps that have run since the release that `changes` roll back to.
+    /// Says what a rollback to `target` does with jobs. No plan shows that.
+    fn job_hints(&self, target: &Release) -> Vec<String> {
+        let number = target.number;
+        let mut hints = Vec::new();
+        if !target.jobs.is_empty() {
+            let jobs = some_of(target.jobs.names());
+            hints.push(format!("These jobs return to release {number}: {jobs}."));
+        }
+        let Some(deployed) = self.last_good_beside(target) else {
+            return hints;
+        };
+        let kept = BTreeSet::from_iter(target.jobs.names());
+        let others = some_of(deployed.jobs.names().filter(|name| !kept.contains(name)));
+        if !others.is_empty() {
+            let fate = match target.jobs.is_complete() && deployed.jobs.is_complete() {
+                true => "are deleted",
+                false => "stay as they are",
+            };
+            hints.push(format!(
+                "These jobs are not in release {number}, and {fate}: {others}."
+            ));
+        }
+        hints
+    }
+
+    /// Names the steps that have run since the release that `changes` roll back to, and its jobs.
     pub(in crate::scheduler) fn rollback_hints(&self, changes: &[Change]) -> Vec<String> {
         let Some(target) = self.restored_by(changes) else {
             return Vec::new();
@@ -165,6 +319,7 @@ impl Services {
             )
         };
         let mut hints = Vec::from_iter(self.steps_since(members, since).take(10).map(hint));
+        hints.extend(self.job_hints(target));
         if target.state != ReleaseState::Succeeded {
             hints.push(format!(
                 "Release {number} has not succeeded. {}",

@@ -76,6 +76,8 @@ fn a_rollback_reaches_what_was_found_and_leaves_the_apps_that_no_file_has_named(
     }
     shop.deploy(file(&[running(WEB, "shop:2")]));
     assert_eq!(shop.release(1).origin, ReleaseOrigin::Found);
+    shop.submit(Intent::of(put(&app(DB, 1)), false));
+    assert_eq!(shop.services().added_since(shop.release(2)), [path(DB)]);
     assert_eq!(shop.target(), Some(1));
     shop.deploy(rollback(1));
     for id in [WEB, WORKER, "/shop/tools/admin"] {
@@ -155,6 +157,61 @@ fn the_rollback_of_a_list_removes_only_the_apps_that_it_has_created_since() {
 }
 
 #[test]
+fn the_file_of_one_app_makes_a_whole_release_of_its_project() {
+    let one = |id, image| release_of("/shop", put(&running(id, image)));
+    let both = |image| file(&[running(WEB, image), running(WORKER, image)]);
+    let mut shop = Shop::new();
+    shop.deploy(with_jobs(both("shop:1"), &["report"], "shop:1"));
+    let project_of = |id, rights| {
+        let changes = one(id, "shop:2").changes;
+        shop.services().default_project(&changes, &rights).unwrap()
+    };
+    assert_eq!(project_of(WEB, Rights::all()), path("/shop"));
+    assert_eq!(project_of(DB, Rights::all()), path(DB));
+    assert_eq!(project_of(WEB, team(WEB)), path(WEB));
+
+    shop.deploy(one(WEB, "shop:2"));
+    shop.deploy(one(WORKER, "shop:3"));
+    assert!(!shop.apply(one(WEB, "shop:2")).release.unwrap().is_new);
+    assert_eq!(shop.release(3).jobs, shop.release(1).jobs);
+    assert_eq!(shop.release(3).images.len(), 3);
+    shop.run(8);
+    shop.deploy(both("shop:4"));
+    for (number, images) in [(3, [2, 3]), (2, [2, 1]), (1, [1, 1])] {
+        assert_eq!(shop.target(), Some(number));
+        shop.deploy(rollback(number));
+        assert_eq!([WEB, WORKER].map(|id| shop.images(id)[0]), images);
+    }
+}
+
+#[test]
+fn jobs_get_a_project_without_apps_that_their_author_may_change() {
+    let of_job = |job| {
+        let mut intent = with_jobs(file(&[]), &[job], "shop:1");
+        intent.changes.clear();
+        intent
+    };
+    let project_of = |shop: &Shop, job, rights| {
+        let jobs = of_job(job).release.unwrap().jobs;
+        let found = shop.services().default_project_of_jobs(&jobs, &rights);
+        found.unwrap()
+    };
+    let mut shop = Shop::with_releases(1);
+    assert_eq!(project_of(&shop, "shop", Rights::all()), path("/shop-job"));
+    let own = project_of(&shop, "Night_Job", team("/shop/%"));
+    assert_eq!(own, path("/shop/night-job"));
+
+    let mut intent = of_job("Night_Job");
+    intent.release.as_mut().unwrap().project = own.clone();
+    shop.deploy(intent);
+    assert_eq!(project_of(&shop, "Night_Job", Rights::all()), own);
+    let of_other = shop
+        .services()
+        .project_of_job("Night_Job", &team("/bank/%"));
+    assert_eq!(of_other, None);
+}
+
+#[test]
 fn only_a_prediction_accepts_an_image_that_was_never_pushed() {
     let mut shop = Shop::new();
     let predicted = Intent::of(put(&running(WEB, "tepui.internal/shop/web:1")), false);
@@ -196,8 +253,11 @@ fn jobs_are_handed_over_when_their_release_has_succeeded() {
     shop.refuses(untested, "has not succeeded");
     shop.deploy(with_jobs(file(&project("shop:3")), &[], "shop:3"));
     assert!(digests(&shop).is_empty());
-    shop.deploy(rollback(1));
+    let back = shop.deploy(rollback(1));
+    assert!(mentions(&back, "These jobs return to release 1: report."));
     assert_eq!(digests(&shop), [blob(1).digest]);
+    assert!(mentions(&shop.deploy(rollback(4)), "are deleted: report."));
+    shop.deploy(rollback(1));
     shop.submit(Intent::of(Change::DeleteGroup(path("/shop")), false));
     assert!(shop.handover().unwrap().jobs.is_empty());
 }

@@ -39,13 +39,30 @@ fn names<'a>(ids: impl IntoIterator<Item = &'a PathId>) -> Vec<String> {
     first.map(PathId::to_string).collect()
 }
 
+/// The definition without the digest of its image's sources, which `tepui run` adds.
+fn as_written(definition: &Definition) -> Definition {
+    const BUILD_LABEL: &str = "TEPUI_BUILD";
+    let mut written = definition.clone();
+    if written.app.labels.contains_key(BUILD_LABEL) {
+        Arc::make_mut(&mut written.app).labels.remove(BUILD_LABEL);
+    }
+    written
+}
+
 impl Facts {
-    fn read(services: &Services, release: &Arc<Release>, earlier: Option<&Arc<Release>>) -> Facts {
+    fn read(
+        services: &Services,
+        caller: &Caller,
+        release: &Arc<Release>,
+        earlier: Option<&Arc<Release>>,
+    ) -> Facts {
         let current = services.current_release(&release.project);
         let is_current = current.is_some_and(|one| one.number == release.number);
         let mut changed_since = Vec::new();
         if is_current {
-            changed_since = names(&services.changed_since(release));
+            let mut ids = services.changed_since(release);
+            ids.extend(services.added_since(release));
+            changed_since = names(ids.iter().filter(|id| sees(caller, id)));
         }
         let why = Some(release.why.clone()).filter(|why| !why.is_empty());
         let row = Row {
@@ -85,15 +102,16 @@ impl Facts {
         }
     }
 
-    fn into_row(self) -> Row {
-        let images = self.release.images.iter().take(Row::LISTED_MAX);
+    /// `most` limits the images, and the apps of each.
+    fn into_row(self, most: usize) -> Row {
+        let images = self.release.images.iter().take(most);
         let images = images.map(|(used, digest)| {
             let apps = self.definitions.iter().map(|one| &one.app);
-            let apps = apps.filter(|app| app.pins.contains_key(&used.name));
+            let apps = apps.filter(|app| app.pins.get(&used.name) == Some(digest));
             ReleasedImage {
                 name: used.name.clone(),
                 digest: digest.clone(),
-                apps: names(apps.map(|app| &app.id)),
+                apps: apps.take(most).map(|app| app.id.to_string()).collect(),
             }
         });
         Row {
@@ -109,7 +127,7 @@ impl Facts {
             return Vec::new();
         }
         let by_id = |all: &'_ [Arc<Definition>]| {
-            BTreeMap::from_iter(all.iter().map(|one| (one.app.id.clone(), Arc::clone(one))))
+            BTreeMap::from_iter(all.iter().map(|one| (one.app.id.clone(), as_written(one))))
         };
         let new = by_id(&self.definitions);
         let old = self.earlier.as_ref().map(|(_, all)| by_id(all));
@@ -143,12 +161,24 @@ impl Facts {
     }
 }
 
+/// The project with this id, or else that of the job with this name.
+pub fn project_named(services: &Services, caller: &Caller, name: &str) -> Result<PathId, Error> {
+    let id = existing("Project", name);
+    let is_taken =
+        |id: &PathId| services.releases(id).next().is_some() || services.stored_app(id).is_some();
+    if id.as_ref().is_ok_and(is_taken) {
+        return id;
+    }
+    let of_job = services.project_of_job(name.trim_matches('/'), caller.rights());
+    of_job.map_or(id, Ok)
+}
+
 fn read(
     services: &Services,
     caller: &Caller,
-    path: &PathId,
     question: &ListReleases,
 ) -> Result<Vec<Facts>, Error> {
+    let path = &project_named(services, caller, &question.project)?;
     let chosen = |number: u32| {
         let found = services.release(path, number).ok();
         let found = found.filter(|one| is_visible(services, caller, one));
@@ -174,7 +204,7 @@ fn read(
                     && one.overlaps(release)
                     && is_visible(services, caller, one)
             });
-            facts.push(Facts::read(services, release, since.or(last_good)));
+            facts.push(Facts::read(services, caller, release, since.or(last_good)));
         }
         if only.is_some() || facts.len() > Releases::ITEMS_MAX {
             break;
@@ -184,9 +214,10 @@ fn read(
 }
 
 pub async fn list(call: &Call, question: ListReleases) -> Result<Releases, Error> {
-    let path = existing("Project", &question.project)?;
     let caller = call.caller.clone();
-    let read = call.read(move |services, _| read(services, &caller, &path, &question));
+    // `--images-from` needs all images of its release.
+    let most = question.number.map_or(Row::LISTED_MAX, |_| usize::MAX);
+    let read = call.read(move |services, _| read(services, &caller, &question));
     let facts = read.await??;
     let definitions: usize = facts.iter().map(|one| one.definitions.len()).sum();
     aside(definitions << 10, move || Releases {
@@ -195,7 +226,7 @@ pub async fn list(call: &Call, question: ListReleases) -> Result<Releases, Error
             facts
                 .into_iter()
                 .take(Releases::ITEMS_MAX)
-                .map(Facts::into_row),
+                .map(|one| one.into_row(most)),
         ),
         ..Releases::default()
     })
