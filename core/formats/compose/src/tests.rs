@@ -387,6 +387,16 @@ fn a_step_on_the_volume_of_a_database_leaves_no_extra_capacity_so_that_it_stops(
 }
 
 #[test]
+fn only_a_pull_policy_that_avoids_pulls_keeps_a_digest() {
+    for (policy, keeps_digest) in [("always", false), ("missing", true), ("never", true)] {
+        let text = web(&format!("pull_policy: {policy}"));
+        let project = read(&[("compose.yaml", &text)]).unwrap();
+        let label = &app(&project, "web")["labels"]["TEPUI_PULL_POLICY"];
+        assert_eq!(label == "missing", keeps_digest, "{policy}");
+    }
+}
+
+#[test]
 fn the_variables_of_the_shell_count_wherever_they_are_used() {
     let text = web("environment: [URL=$URL]\nvolumes: [~/data:/data]");
     let tree = Tree::of(&[

@@ -1,8 +1,13 @@
 use super::differences::{in_words, of_apps};
+use super::{Change, words};
+use crate::act::operations::drain;
 use crate::error::ErrorCode;
-use crate::schedulers::Reply;
+use crate::schedulers::{Reply, versions};
+use crate::time::Moment;
 use serde_json::{Value, json};
-use tepui_apps::App;
+use tepui_apps::{App, Restart, UnreachableStrategy, VolumeEffect};
+use tepui_capacity::sample;
+use tepui_packing::procedures::Survey;
 
 fn app(keys: &Value) -> Value {
     let mut app = json!({ "id": "/web", "cmd": "x" });
@@ -113,6 +118,51 @@ fn the_options_of_a_container_are_listed() {
 }
 
 /// Commands that wait for a change try again after this code.
+#[test]
+fn a_history_shows_only_the_start_of_each_digest() {
+    let built = |digit: &str| {
+        let image = format!("web@sha256:{}", digit.repeat(64));
+        json!({ "container": { "docker": { "image": image } } })
+    };
+    assert_eq!(
+        versions::changes(&built("1"), &built("2")),
+        "image web@sha256:111111111111 to web@sha256:222222222222"
+    );
+}
+
+#[test]
+fn a_change_of_data_says_how_to_repeat_its_steps() {
+    let change = Change::SetAside {
+        app: "/db".into(),
+        named: false,
+        volume: "db.1".into(),
+    };
+    for (steps, advice) in [
+        (&["/migrate"][..], "`tepui restart /migrate` repeats"),
+        (&["/migrate", "/seed"], "in this order with `tepui restart"),
+    ] {
+        let ids = Vec::from_iter(steps.iter().copied().map(sample::path));
+        let done = words::volumes::done(&change, &[VolumeEffect::UndoSteps(ids)], Moment(0)).done;
+        assert!(done.contains(advice), "{done}");
+    }
+}
+
+#[test]
+fn the_preview_of_a_drain_names_a_running_step_as_such() {
+    let mut cluster = sample::Cluster::new(&[4, 4]);
+    let mut step = sample::app("/migrate", 1, 1.0);
+    step.lifecycle.restart = Restart::Step;
+    step.unreachable = UnreachableStrategy::Disabled;
+    assert_eq!(cluster.carry_out(&sample::put(&[step])), Some(false));
+    let survey = Survey::of(cluster.export()).unwrap();
+    let outlook = survey.outlook(&[0, 1].map(sample::agent_id));
+    assert!(outlook.tasks.is_empty(), "{outlook:?}");
+    assert_eq!(
+        drain::of_outlook(&outlook).effects[0],
+        "Waits for the end of 1 running step (/migrate)."
+    );
+}
+
 #[test]
 fn a_follower_that_has_lost_its_leader_counts_as_unreachable() {
     let code = |message: &str| {

@@ -72,9 +72,32 @@ fn put(cluster: &SecureCluster, kind: &str, definition: &Value) {
     });
 }
 
+fn a_project_is_rolled_back_once(cluster: &SecureCluster) {
+    until("the scheduler is found", || {
+        cluster.run(&["apps"]).status.success().then_some(())
+    });
+    let file = cluster.path("shop.json");
+    for cmd in ["true one", "true two"] {
+        let step = json!({ "id": "migrate", "step": true, "cmd": cmd, "cpus": 0.1, "mem": 32 });
+        std::fs::write(&file, json!({ "id": "/shop", "apps": [step] }).to_string()).unwrap();
+        cluster.says(&["run", file.to_str().unwrap(), "--yes"]);
+    }
+    let page = open(cluster, "/ui/change?do=rollback-project&project=/shop&to=1");
+    for answer in double_click(cluster, "/ui/change", &fields(&page)) {
+        answer.expect(303);
+    }
+    let listed = view(cluster, "/tepui/v1/releases?project=/shop");
+    let newest = &listed["items"][0];
+    assert_eq!(newest["number"], 3);
+    assert_eq!(newest["restores"], 1);
+    assert!(newest["author"].is_string(), "{newest}");
+}
+
 #[test]
 fn a_double_click_or_a_reload_has_one_effect() {
     let cluster = SecureCluster::start(&[]);
+    a_project_is_rolled_back_once(&cluster);
+
     // No agent can start this job, so all its runs stay listed.
     let job = json!({
         "name": "j", "command": "x", "cpus": 640, "manual": true, "concurrent": true,

@@ -210,6 +210,29 @@ fn tests_follow_their_schedule_and_warn_at_the_second_failure() {
 }
 
 #[test]
+fn a_test_that_has_failed_before_the_first_migration_is_repeated_on_the_next_backup() {
+    let mut site = Site::with_dump(&tested());
+    let mut step = app("/migrate", 1);
+    step.lifecycle.restart = Restart::Step;
+    step.unreachable = UnreachableStrategy::Disabled;
+    step.lifecycle.depends_on = [(path("/db"), Awaited::Healthy)].into();
+    site.host.change(put(&step));
+    site.work("check", None);
+    site.pass(60 * SECOND);
+    site.work("check", None);
+    assert!(site.warning().contains("no such table"));
+
+    // The pause after the second failure lasts two minutes.
+    let task_id = site.host.bench.task_ids("/migrate").remove(0);
+    site.host.bench.report(&task_id, TaskState::Finished);
+    site.run(1);
+    site.ask(BackupRequest::Make(path("/db")));
+    site.run(3);
+    assert_eq!(site.work("", None), ["load", "check"]);
+    assert!(site.warning().contains("test passed at"));
+}
+
+#[test]
 fn a_test_makes_way_for_a_restore() {
     let mut site = Site::with_dump(&tested());
     site.work("", Some(Phase::Checking));

@@ -319,6 +319,11 @@ fn a_moved_tag_is_a_release_with_its_migration_and_a_crash_changes_no_version() 
     shop.site.bench.report(&task, TaskState::Failed);
     shop.run(3);
     shop.assert_all_run(1);
+    // Another pull would fail while the registry is down.
+    let web = &shop.site.bench.view(WEB).definition.app;
+    let container = web.pinned_container().unwrap();
+    let name = format!("shop:latest@{}", blob(1).digest);
+    assert_eq!((container.image, container.force_pull), (Some(name), false));
     let restart = Intent::of(Change::Restart(path(WEB)), false);
     shop.refuses(restart, "a restart runs no step");
 
@@ -433,6 +438,41 @@ fn a_release_waits_for_its_images_for_an_hour() {
     shop.site.skip(10 * MINUTE);
     assert_eq!(shop.states(), [Succeeded, Failed]);
     shop.assert_all_run(1);
+}
+
+#[test]
+fn the_author_and_the_message_outlast_the_leader_and_the_wait_for_images() {
+    let mut shop = Shop::with_releases(1);
+    let mut intent = file(&project("shop:2"));
+    let order = intent.release.as_mut().unwrap();
+    order.author = Some("ana".into());
+    order.message = "Add coupons".into();
+    assert!(shop.apply(intent).release.unwrap().is_fetching);
+    for _ in 0..2 {
+        shop.fail_over();
+        shop.run(8);
+    }
+    let release = shop.release(2);
+    assert_eq!(release.state, Succeeded);
+    assert_eq!(release.author.as_deref(), Some("ana"));
+    assert_eq!(release.message, "Add coupons");
+}
+
+#[test]
+fn a_teams_space_drops_earlier_releases_and_refuses_what_still_does_not_fit() {
+    // Each image has 1 MiB.
+    let mut shop = Shop::with(Config {
+        image_space_mib: 2,
+        ..Config::default()
+    });
+    for number in 1..=3 {
+        shop.deploy(file(&[running(WEB, &format!("shop:{number}"))]));
+    }
+    assert_eq!(shop.states(), [Succeeded; 2]);
+    shop.refuses(rollback(1), "NoRelease");
+    let apps = [running(WEB, "shop:4"), running(WORKER, "shop:5")];
+    shop.refuses(file(&apps), "2 MiB more do not fit");
+    assert_eq!(shop.images(WEB), [3]);
 }
 
 #[test]

@@ -94,6 +94,29 @@ fn a_volume_that_was_recovered_after_the_preview_is_not_deleted() {
 }
 
 #[test]
+fn a_recovery_and_a_deletion_name_the_step_whose_work_the_data_then_lacks() {
+    let mut host = Host::with(&db(1));
+    let earlier = host.used_key();
+    let current = host.restore("/db", &agent_id());
+    let mut step = app("/migrate", 1);
+    step.lifecycle.restart = Restart::Step;
+    step.unreachable = UnreachableStrategy::Disabled;
+    step.lifecycle.depends_on = [(path("/db"), Awaited::Healthy)].into();
+    host.change(put(&step));
+    let task_id = host.bench.task_ids("/migrate").remove(0);
+    host.bench.report(&task_id, TaskState::Finished);
+    host.change(put(&db(0)));
+
+    let undone = VolumeEffect::UndoSteps(vec![step.id]);
+    let recovery = host.recovery_of(&earlier, &[&current]);
+    for change in [recovery, delete([current].into())] {
+        assert_eq!(host.effects_of(&change).last(), Some(&undone));
+    }
+    let of_unused = host.effects_of(&delete([earlier].into()));
+    assert!(!of_unused.contains(&undone), "{of_unused:?}");
+}
+
+#[test]
 fn a_permission_on_one_app_reaches_no_volume_of_another() {
     let mut host = Host::with(&sized("/other", 100, 100));
     let key = host.used_key();

@@ -299,6 +299,25 @@ async fn a_revert_accepts_the_short_name_of_a_version() {
     assert_eq!(api.refusal(&order(&[revert("v000000")])).await.status, 404);
 }
 
+/// Changes the group `/shop`, and then sends `change` with the group's first version.
+async fn assert_rolls_group_back(mut change: Value) {
+    let api = Api::start();
+    let shop = |mem: u32| {
+        let mut web = app("web");
+        web["mem"] = json!(mem);
+        json!({ "do": "put-group", "definition": { "id": "/shop", "apps": [web] } })
+    };
+    change["definition"]["version"] = json!(api.settle(shop(64)).await.version);
+    api.settle(shop(256)).await;
+    assert_eq!(api.make(change).await.done, "Changed group /shop.");
+    assert_eq!(api.app("shop/web").await["mem"], 64);
+}
+
+#[tokio::test]
+async fn a_file_with_only_an_id_and_a_version_can_name_a_group() {
+    assert_rolls_group_back(json!({ "do": "put-app", "definition": { "id": "/shop" } })).await;
+}
+
 #[tokio::test]
 async fn the_plan_of_a_revert_has_its_sizes_for_the_capacity_check_and_no_values() {
     let api = Api::start();
