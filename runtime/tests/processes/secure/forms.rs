@@ -83,6 +83,8 @@ fn a_project_is_rolled_back_once(cluster: &SecureCluster) {
         cluster.says(&["run", file.to_str().unwrap(), "--yes"]);
     }
     let page = open(cluster, "/ui/change?do=rollback-project&project=/shop&to=1");
+    let text = page.text();
+    assert!(text.contains("this step has run since release 1"), "{text}");
     for answer in double_click(cluster, "/ui/change", &fields(&page)) {
         answer.expect(303);
     }

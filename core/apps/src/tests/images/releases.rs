@@ -334,6 +334,19 @@ fn a_moved_tag_is_a_release_with_its_migration_and_a_crash_changes_no_version() 
 }
 
 #[test]
+fn an_app_alone_cannot_get_a_newer_image_than_its_step() {
+    let mut shop = Shop::new();
+    let apps = project("shop:latest");
+    shop.answers.insert("shop:latest", found(1));
+    shop.deploy(file(&apps));
+    let edit = |cmd| release_of(WEB, put(&with_cmd(&apps[1], cmd)));
+    shop.deploy(edit("two"));
+    shop.answers.insert("shop:latest", found(2));
+    shop.refuses(edit("three"), "The tag of its image has moved");
+    shop.assert_all_run(1);
+}
+
+#[test]
 fn the_first_digest_of_a_running_image_restarts_nothing_and_a_policy_keeps_it() {
     let mut shop = Shop::new();
     let mut db = running(DB, "postgres:17");

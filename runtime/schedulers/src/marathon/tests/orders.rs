@@ -319,6 +319,12 @@ async fn a_file_with_only_an_id_and_a_version_can_name_a_group() {
 }
 
 #[tokio::test]
+async fn a_group_with_only_a_version_is_a_rollback() {
+    let definition = json!({ "id": "/shop", "groups": [] });
+    assert_rolls_group_back(json!({ "do": "put-group", "definition": definition })).await;
+}
+
+#[tokio::test]
 async fn the_plan_of_a_revert_has_its_sizes_for_the_capacity_check_and_no_values() {
     let api = Api::start();
     let first = put("/web", &json!({ "cpus": 3, "env": { "KEY": "hunter2" } }));
