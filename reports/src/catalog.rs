@@ -93,6 +93,7 @@ pub(crate) const REPORTS: &[Entry] = &[
     entry("fuzz", &[Installed(&["c++"])]),
     entry(MUTANTS, &[Installed(&["patch"])]),
     entry("lost-host", &[Root, TEST_HOSTS]).by("reports/lost-host/trial", &[Tepui]),
+    entry("shipping", &[Root, TEST_HOSTS]).by("reports/shipping/trial", &[Tepui]),
     entry(
         "network",
         &[Root, TEST_HOSTS, Installed(&["nft", "conntrack"])],

@@ -218,7 +218,7 @@ fn uploads(site: &Site, shop: &Identity) -> String {
         .expect(204);
     site.send(shop, &format!("PATCH {upload}"), b"a")
         .expect(404);
-    let config = json!({ "digest": blob_of(b"none").digest, "size": 4 });
+    let config = json!({ "mediaType": "a/b", "digest": blob_of(b"none").digest, "size": 4 });
     let manifest = json!({ "schemaVersion": 2, "config": config, "layers": [] }).to_string();
     let refused = site.send(shop, "PUT /v2/shop/raw/manifests/v1", manifest.as_bytes());
     assert_code(&refused, 400, "MANIFEST_BLOB_UNKNOWN");

@@ -346,7 +346,4 @@ pub struct VolumeProcedure {
     /// Whether it is not known which volume of a conversion has the data. This can outlast the
     /// procedure: see [`ProcedureRequest::Abandon`].
     pub is_unsettled: bool,
-    /// After a restore or an import: the steps whose work the data may lack, until they run again.
-    /// A viewer of the procedure may not be allowed to see them.
-    pub steps: Vec<PathId>,
 }

@@ -5,7 +5,6 @@ use super::record::{Hold, Record};
 use crate::api::Backup;
 use crate::definition::PathId;
 use alloc::vec::Vec;
-use tepui_core::procedure::{Kind, Outcome};
 use tepui_core::time::Wall;
 
 /// When the data of `owner` was last the same as that in `backup`. `None` if that is unknown.
@@ -27,20 +26,5 @@ impl Record {
         }
         let owners = Vec::from_iter(self.sources().map(|source| source.owner.id()));
         view.apps.running_steps(&owners).into_iter().next()
-    }
-
-    /// See [`crate::VolumeProcedure::steps`].
-    pub(super) fn undone_steps(&self, now: Wall, view: View<'_>) -> Vec<PathId> {
-        let replaces_data = matches!(self.common.kind, Kind::Restore | Kind::Import);
-        let end = self.common.end.as_ref();
-        let Some(end) = end.filter(|end| replaces_data && end.outcome == Outcome::Succeeded) else {
-            return Vec::new();
-        };
-        let pairs = self.pairs.iter();
-        let since = earliest(
-            pairs.map(|pair| current_until(pair.owner.id(), pair.backup().map(|backup| &**backup))),
-        );
-        let owners = Vec::from_iter(self.pairs.iter().map(|pair| pair.owner.id()));
-        view.apps.steps_between(&owners, since, end.at, now)
     }
 }

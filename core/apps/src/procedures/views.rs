@@ -38,11 +38,7 @@ impl Procedures {
     fn shown(&self, record: &Record, host: &dyn Host, now: Now) -> VolumeProcedure {
         let mut all = self.running.iter().filter(|_| record.common.is_running());
         let running = all.find(|one| one.record.common.id == record.common.id);
-        record.shown(
-            running.map(|one| one.waits_for(host, now)),
-            now,
-            host.view(),
-        )
+        record.shown(running.map(|one| one.waits_for(host, now)), host.view())
     }
 
     pub fn transfers(&self) -> &[Arc<Transfer>] {
@@ -206,7 +202,7 @@ impl Record {
         view.volumes.spare(&self.pairs.first()?.spare, view.apps)
     }
 
-    fn shown(&self, waits_for: Option<String>, now: Now, view: View<'_>) -> VolumeProcedure {
+    fn shown(&self, waits_for: Option<String>, view: View<'_>) -> VolumeProcedure {
         let is_running = self.common.is_running();
         let keys = |pair: &VolumePair| {
             let source = pair.source.as_ref().map(|source| Arc::clone(&source.key));
@@ -228,7 +224,6 @@ impl Record {
             upload: self.upload(view),
             is_unsized: self.pairs.first().is_some_and(|pair| pair.is_unsized),
             is_unsettled: self.is_unsettled(),
-            steps: self.undone_steps(now.wall, view),
         }
     }
 }

@@ -83,8 +83,9 @@ impl Services {
                 own.fate = DataFate::Deleted;
             }
         }
-        let release = self.draft_release(intent, &proposal, &pinning, now.wall);
-        if let Some(release) = &release {
+        let mut release = self.draft_release(intent, &proposal, &pinning, now.wall);
+        if let Some(release) = &mut release {
+            self.complete_release(release, author);
             changed.release = Some(self.plan_release(release, &changed));
         }
         let hints = &mut changed.hints;

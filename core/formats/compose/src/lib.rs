@@ -23,7 +23,6 @@ pub use jobs::Jobs;
 pub use options::{DomainChoice, InvalidChoice, MountChoice, MountUse, Once, Options, PortChoice};
 pub use project::{BUILD_LABEL, Build, Deployed, Mount, Port, Project, Service, Source};
 pub use remark::Remark;
-pub use translate::label;
 
 use tepui_documents::located::{self, Untyped};
 

@@ -57,7 +57,9 @@ fn pattern(text: &str, earlier: &[AgentRule]) -> Option<Pattern> {
             return Some(known.clone());
         }
     }
-    Pattern::new(text).or_else(|_| Pattern::new(&ascii)).ok()
+    // A flag such as `(?i)` has another meaning with Unicode.
+    let plain = Pattern::new(text).ok().filter(|_| !text.contains("(?"));
+    plain.or_else(|| Pattern::new(&ascii).ok())
 }
 
 impl Reach {

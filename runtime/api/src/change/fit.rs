@@ -30,6 +30,8 @@ pub(super) fn of_app(preview: &mut Preview, scheduler: &Scheduler, change: &Chan
         }
         Change::Destroy { .. } => (Vec::new(), AppQuestion::Destroy),
         Change::Restart { .. } => (vec!["--restart".into(), id.clone()], AppQuestion::Restart),
+        // A file with only an id and a version has reverted a group.
+        Change::PutApp { .. } if matches!(part.subject, Subject::Group) => return,
         Change::PutApp { definition } | Change::PutPod { definition } => {
             (vec!["FILE".into()], define(definition))
         }
@@ -51,6 +53,7 @@ pub(super) fn of_app(preview: &mut Preview, scheduler: &Scheduler, change: &Chan
                 });
             }
             Some(definition) => (Vec::new(), define(definition)),
+            None if part.effects.is_empty() => return,
             None => {
                 preview.cannot_tell = true;
                 let text =

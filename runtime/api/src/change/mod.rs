@@ -68,7 +68,7 @@ pub enum Change {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         to: Option<u32>,
     },
-    /// Make a release that has only the jobs of the option `release`.
+    /// Make a release that has only the jobs of the option `release`. `/` is the default project.
     PutRelease { project: String },
     /// Stop all instances and remove the app.
     Destroy {

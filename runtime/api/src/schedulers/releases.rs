@@ -13,8 +13,8 @@ use serde_json::Value;
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct ReleaseOptions {
-    /// The group or the app whose history gets the release. The default is the only definition, or
-    /// the nearest group around all, or else the first one.
+    /// The group or the app whose history gets the release. The default is the project that has all
+    /// the apps, or the only definition, or the nearest group around all, or else the first one.
     pub project: String,
     /// A note for the history, such as a commit.
     pub message: String,
@@ -117,7 +117,7 @@ pub struct Release {
     pub apps: Vec<String>,
     /// The steps that it orders to run.
     pub steps: Vec<String>,
-    /// Its first images that have a digest.
+    /// Its images that have a digest: only the first ones, unless it is asked for by its number.
     pub images: Vec<ReleasedImage>,
     pub jobs: Vec<String>,
     /// If it deploys jobs: `pending`, `adopted`, or why their scheduler has refused them.
@@ -125,7 +125,7 @@ pub struct Release {
     /// The number of the release from which `differences` count.
     pub since: Option<u32>,
     pub differences: Vec<Difference>,
-    /// For the current release: the apps that were changed or removed without a release.
+    /// For the current release: the apps that were added, changed or removed without a release.
     pub changed_since: Vec<String>,
 }
 

@@ -123,9 +123,9 @@ impl Services {
         }
         for path in &paths {
             pinning.hints.push(format!(
-                "{}: its image declares the volume {path}, so it gets a named volume there. It \
-                 stays on that volume's host, and is down while it is replaced. If its files may \
-                 be lost, mount a tmpfs instead.",
+                "{}: its image declares the volume {path}, so it gets a named volume there, \
+                 without the files of earlier tasks. It stays on that volume's host, and is down \
+                 while it is replaced. If its files may be lost, mount a tmpfs instead.",
                 app.id
             ));
         }

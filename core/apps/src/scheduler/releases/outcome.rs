@@ -254,7 +254,11 @@ impl Services {
                     && groups.any(|group| group.id.contains(id))
             }
         };
-        if is_known(of(good)) || !unsuccessful.iter().any(has_brought) {
+        // One that is no longer kept may have brought it too.
+        let all = self.releases.of(&good.project).iter();
+        let numbers = all.map(|one| one.number).filter(|one| *one >= good.number);
+        let is_whole = numbers.zip(good.number..).all(|(one, next)| one == next);
+        if is_known(of(good)) || (is_whole && !unsuccessful.iter().any(has_brought)) {
             return known;
         }
         of(good)

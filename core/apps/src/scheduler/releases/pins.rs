@@ -358,6 +358,7 @@ impl Services {
         // A pushed tag, or another project's release, can give a known name a new image.
         let is_same = digest.is_none() || digest == earlier || ImageName::of(name).digest.is_some();
         let is_in_use = is_same && before.uses.contains(used);
+        let is_engine_update = before.has_apps && apps.iter().any(|app| app.prefers_engine());
         match answer {
             Resolution::Found(found) if digest.as_ref().is_none_or(|own| *own == found.digest) => {
                 digest = Some(found.digest.clone());
@@ -367,6 +368,12 @@ impl Services {
                 let why = "no agent that can look its tag up has responded.";
                 (pinning.hints).push(format!(
                     "{subject}: the image {name} keeps its digest: {why}"
+                ));
+            }
+            Resolution::NoAgent if digest.is_none() && is_engine_update => {
+                (pinning.hints).push(format!(
+                    "{subject}: the image {name} was not looked up, so this run notices neither a \
+                     wrong tag nor a moved one."
                 ));
             }
             // A pushed tag has moved since the query.
@@ -479,6 +486,17 @@ impl Services {
             if is_restart && has_moved && after.app.awaited_steps().next().is_some() {
                 let message = "The tag of its image has moved, and a restart runs no step. Run \
                                its file again instead.";
+                return Err(Error::invalid("/", message));
+            }
+            let has_other_digest = |step: &PathId| {
+                let step = self.definition_after(step, proposal);
+                let mut pins = step.into_iter().flat_map(|step| &step.app.pins);
+                pins.any(|(name, digest)| after.app.pins.get(name).is_some_and(|own| own != digest))
+            };
+            let is_new = intent.release.is_some() && self.restored_by(&intent.changes).is_none();
+            if is_new && has_moved && after.app.awaited_steps().any(has_other_digest) {
+                let message = "The tag of its image has moved, and its step would keep the \
+                               previous image. Run the whole project's file instead.";
                 return Err(Error::invalid("/", message));
             }
             if matches!(intent.pulls, Pulls::Forced)

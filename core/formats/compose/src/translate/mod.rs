@@ -17,7 +17,7 @@ mod scalars;
 mod settings;
 mod storage;
 
-pub use names::label;
+pub(crate) use names::label;
 
 use crate::budget::{Budget, NAME_BYTES_MAX};
 use crate::files::Scope;

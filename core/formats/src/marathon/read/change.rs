@@ -153,8 +153,10 @@ pub(super) fn version(json: &Field<'_>) -> Option<Version> {
 }
 
 fn alone(json: &Field<'_>, key: &str) {
-    let is_other =
-        |(name, value): (&str, Field<'_>)| name != key && name != "id" && !value.is_missing();
+    let is_other = |(name, value): (&str, Field<'_>)| match name {
+        "groups" => !value.is_empty(),
+        _ => name != key && name != "id" && !value.is_missing(),
+    };
     if json.entries().any(is_other) {
         json.invalid(format!(
             "The '{key}' field may only be combined with the 'id' field."

@@ -2,7 +2,8 @@
 
 mod operations;
 
-pub use operations::{earlier_data, undone_steps};
+pub use operations::earlier_data;
+use operations::undone_steps;
 
 use crate::change::{Change, Done, Planned};
 use crate::query::start;
@@ -36,7 +37,7 @@ pub(super) fn preview(order: &Order, plan: &Plan, to: &Connection<'_>) -> Planne
 #[must_use]
 pub fn done(change: &Change, effects: &[VolumeEffect], now: Moment) -> Done {
     let mut done = Words::new(change, effects, now).done();
-    // An operation names the steps when it ends. A step that is repeated earlier gets the old data.
+    // Only an operation's preview names the steps. One that is repeated now would get the old data.
     if let Some(VolumeEffect::UndoSteps(steps)) = effects.last()
         && change.operation_id().is_none()
     {

@@ -10,7 +10,6 @@ use serde_json::Value;
 use tepui_api::act::Preview;
 use tepui_api::change::Change;
 use tepui_api::error::Mismatch;
-use tepui_api::rights::Verb;
 use tepui_api::routes::change::{ChangeRequest, Changed, apply};
 use tepui_api::schedulers::{Api, Connection};
 use tepui_api::{Context, Refusal, Response, Stop};
@@ -48,7 +47,7 @@ pub fn change(context: &Context<'_>) -> Result<Response, Stop> {
     let (preview, mismatch) = match result {
         Ok(Changed::Planned(mut planned)) => {
             // The other hints about a definition are on the page of its editor.
-            if change.verb() == Verb::ManageData || !planned.data.is_empty() {
+            if change.definition().is_none() || !planned.data.is_empty() {
                 planned.preview.effects.append(&mut planned.hints);
             }
             (planned.preview, None)

@@ -102,6 +102,33 @@ fn a_rollback_also_undoes_the_release_that_the_failed_one_has_replaced() {
 }
 
 #[test]
+fn a_rollback_also_undoes_a_release_that_is_no_longer_kept() {
+    let version = |db: &str, web: &str| {
+        let mut web = running(WEB, web);
+        web.dependencies = vec![path(DB)];
+        with_deadline(vec![running(DB, db), running(WORKER, db), web])
+    };
+    let mut shop = Shop::with(Config {
+        versions_max: 3,
+        ..Config::default()
+    });
+    shop.deploy(file(&version("shop:1", "shop:1")));
+    shop.submit(file(&with_command(
+        version("shop:1", "shop:2"),
+        WORKER,
+        STUCK,
+    )));
+    for image in ["shop:3", "shop:4"] {
+        shop.submit(file(&with_command(version(image, image), DB, STUCK)));
+    }
+    assert_eq!(shop.images(WEB), [2]);
+    shop.site.run(35 * SECOND);
+    shop.run(8);
+    assert_eq!(shop.states(), [Succeeded, Superseded, RolledBack]);
+    assert_eq!(shop.images(WEB), [1]);
+}
+
+#[test]
 fn a_correction_replaces_a_stuck_release_without_force_and_updates_the_waiting_apps() {
     let version = |image: &str| {
         let mut web = running(WEB, image);
