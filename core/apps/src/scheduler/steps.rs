@@ -197,7 +197,8 @@ impl Services {
             }
             let open = self.releases.of_deployment(&plan.id);
             if proposal.is_empty() && open.is_some_and(|one| self.repeats(intent, pinning, one)) {
-                continue;
+                // A second release beside it could succeed while the first one fails.
+                return BTreeSet::new();
             }
             for unfinished in self.deployments.unfinished_beside(id, true) {
                 let id = &unfinished.app.id;

@@ -120,8 +120,8 @@ impl Releases {
             if release.version.is_some() && self.begun.insert(order) {
                 self.on_begun(site, cx, leader, release)?;
             }
-            if release.state == ReleaseState::RollingBack {
-                self.rolling_back.insert(order);
+            if release.state == ReleaseState::RollingBack && self.rolling_back.insert(order) {
+                cx.note(|| format!("release {} rolls back. {}", release.number, release.why));
             }
             if !release.state.is_open() && self.ended.insert(order) {
                 self.on_ended(site, cx, leader, release)?;
@@ -191,6 +191,13 @@ impl Releases {
         leader: &Services,
         release: &Release,
     ) -> Verdict {
+        cx.note(|| {
+            format!(
+                "release {} begins order {}",
+                release.number,
+                serial(release)
+            )
+        });
         let shipment = releaser(site).shipment_of(release);
         let digests = shipment.apps.values().filter_map(|one| one.digest.clone());
         let new = &digests.collect() - &self.introduced;

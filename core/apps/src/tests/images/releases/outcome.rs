@@ -150,6 +150,22 @@ fn a_correction_replaces_a_stuck_release_without_force_and_updates_the_waiting_a
 }
 
 #[test]
+fn a_repeated_file_makes_no_second_release_for_an_app_that_lacks_a_task() {
+    let report = |shop: &mut Shop, state| {
+        let task = shop.site.bench.task_ids(WORKER).remove(0);
+        shop.site.bench.report(&task, state);
+    };
+    let mut shop = Shop::with_releases(1);
+    report(&mut shop, TaskState::Failed);
+    shop.deploy(file(&project("shop:2")));
+    let db = with_command(vec![running(DB, "shop:1")], DB, STUCK);
+    let stuck = file(&[project("shop:2"), db].concat());
+    shop.submit(stuck.clone());
+    report(&mut shop, TaskState::Unreachable);
+    assert!(!shop.apply(stuck).release.unwrap().is_new);
+}
+
+#[test]
 fn a_paused_release_is_replaced_only_by_force() {
     let mut shop = Shop::with_releases(1);
     let stuck = shop.submit(file(&with_command(project("shop:2"), WEB, STUCK)));

@@ -11,14 +11,14 @@ use crate::site::driver::requests::forced;
 use crate::site::hosts::Hosts;
 use crate::site::hosts::registry::is_pushed;
 use crate::site::{Context, Site};
-use file::{BUILT, File, PROJECT};
+use file::{BUILT, File, PROJECT, STEP};
 use push::Push;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_apps::{
     Change, Command, ImageRequest, Intent, Mode, PathId, Presence, Pulls, Release, ReleaseOrder,
-    ReleaseState, Request, Resolution, Services,
+    ReleaseState, Request, Resolution, Services, StepOutcome,
 };
 use tepui_core::access::Rights;
 use tepui_core::rng::Rng;
@@ -181,6 +181,11 @@ impl Releaser {
         }
         let is_open = releases(leader).iter().any(|one| one.state.is_open());
         let needs_repair = cx.is_healed() && !is_open && !self.is_content(leader, hosts);
+        let step = leader.app(&path(STEP)).filter(|_| needs_repair);
+        if step.is_some_and(|one| one.step_outcome == Some(StepOutcome::Unknown)) {
+            // As the refusal of each further release advises.
+            return vec![forced(Change::Restart(path(STEP)))];
+        }
         if self.file.tags.is_empty() || needs_repair {
             for app in BUILT {
                 self.build(cx, hosts, app, false);
