@@ -91,7 +91,14 @@ impl Services {
         }
         if let Some(order) = &intent.release {
             if intent.changes.is_empty() {
-                needed.push(self.denial_of_project(&order.project));
+                // A team's jobs can come before the group of its apps.
+                let as_group = Denial::UpdateGroup(order.project.clone());
+                let is_free = self.catalog.app(&order.project).is_none();
+                if is_free && require(rights, as_group.clone()).is_ok() {
+                    needed.push(as_group);
+                } else {
+                    needed.push(self.denial_of_project(&order.project));
+                }
             }
             // To take an image is to read it, which takes the permission to deploy it.
             if let Some((source, _)) = &order.images_from

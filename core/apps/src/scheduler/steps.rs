@@ -171,12 +171,8 @@ impl Services {
         let Some(order) = &intent.release else {
             return behind;
         };
-        // The same file again has the outcome of its last release, if that one has any.
         let mut earlier = self.releases.of(&order.project).iter().rev();
         let last = earlier.find(|one| one.version.is_some());
-        let outcomes = [ReleaseState::Succeeded, ReleaseState::Failed];
-        let is_decided =
-            proposal.is_empty() && last.is_none_or(|one| outcomes.contains(&one.state));
         let members = self.release_members(&intent.changes);
         let mut seen = BTreeSet::new();
         for id in &members {
@@ -185,8 +181,13 @@ impl Services {
             };
             let Some(plan) = self.deployments.plan_locking(id) else {
                 let is_step = service.active().is_some_and(|one| one.app.is_step());
-                // A cancelled or failed release may have left a version that keeps crashing.
-                let is_unproven = !is_decided && service.has_never_served();
+                // An earlier release may have left a version that keeps crashing.
+                let is_unproven = match last.map(|one| one.state) {
+                    Some(ReleaseState::Cancelled | ReleaseState::Superseded) => self.is_short(id),
+                    // The same file again reports that failure at once.
+                    Some(ReleaseState::Failed) if proposal.is_empty() => false,
+                    _ => service.has_never_served(),
+                };
                 if (service.has_outdated_tasks() || is_unproven) && !is_step {
                     behind.insert((*id).clone());
                 }

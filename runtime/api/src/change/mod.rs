@@ -350,7 +350,8 @@ impl Change {
     /// Refuses a change without a name, and a definition with a key that is invalid or would have
     /// no effect. Returns the change with the long form of its definition.
     pub(crate) fn checked(&self) -> Result<Change, Refusal> {
-        let is_root = matches!(self, Change::PutGroup { .. }) && self.name() == "/";
+        let is_root = matches!(self, Change::PutGroup { .. } | Change::PutRelease { .. })
+            && self.name() == "/";
         if self.name().trim_matches(['/', ' ']).is_empty() && !is_root {
             let key = match self.api() {
                 Api::Marathon => "id",

@@ -64,6 +64,7 @@ impl Change {
                     | Change::Resume { .. }
                     | Change::Promote { .. }
                     | Change::ResetDelay { .. }
+                    | Change::PutRelease { .. }
             );
             if !is_left_to_scheduler && !context.may(one.verb(), &one.object()) {
                 return Err(Refusal::Denied(one.verb(), one.object()));

@@ -136,6 +136,32 @@ fn a_token_for_ci_removes_no_backup() {
 }
 
 #[test]
+fn a_file_with_only_jobs_gets_a_project_that_its_author_may_change() {
+    let cluster = start();
+    let add = "principal add ci --may deploy --apps /shop/% --jobs shop-%";
+    let token = says(cluster.command(), add);
+    let ci = || holder(&cluster, &token);
+    let job = |name: &str, command: &str| {
+        let schedule = "R/2099-01-01T00:00:00Z/P1D";
+        let job = json!({ "name": name, "command": command, "schedule": schedule });
+        file(&cluster, "job.json", job)
+    };
+    until("the job scheduler is found", || {
+        cluster.run(&["jobs"]).status.success().then_some(())
+    });
+    cluster.says(&["run", &job("Night_Job", "true")]);
+    assert!(cluster.says(&["releases"]).contains("/night-job"));
+    for command in ["true", "false"] {
+        says(ci(), &format!("run {} --yes", job("shop-report", command)));
+    }
+    says(ci(), "rollback shop-report --yes");
+    assert!(says(ci(), "releases shop-report").contains("Rollback to"));
+    let other = job("shop-other", "true");
+    says(ci(), &format!("run {other} --project /shop"));
+    assert!(says(ci(), "releases /shop").contains("shop-other"));
+}
+
+#[test]
 fn another_teams_secret_is_neither_missing_nor_usable() {
     let cluster = start();
     let token = add_ci(&cluster);

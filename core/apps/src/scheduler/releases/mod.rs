@@ -197,7 +197,7 @@ impl Services {
         }
     }
 
-    fn is_short(&self, id: &PathId) -> bool {
+    pub(super) fn is_short(&self, id: &PathId) -> bool {
         (self.services.get(id)).is_some_and(|one| one.new_ready_count() < one.wanted())
     }
 

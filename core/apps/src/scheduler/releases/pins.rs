@@ -494,9 +494,16 @@ impl Services {
                 pins.any(|(name, digest)| after.app.pins.get(name).is_some_and(|own| own != digest))
             };
             let is_new = intent.release.is_some() && self.restored_by(&intent.changes).is_none();
-            if is_new && has_moved && after.app.awaited_steps().any(has_other_digest) {
-                let message = "The tag of its image has moved, and its step would keep the \
-                               previous image. Run the whole project's file instead.";
+            if is_new
+                && has_moved
+                && let Some(step) = after.app.awaited_steps().find(|id| has_other_digest(id))
+            {
+                let message = format!(
+                    "The tag of the image of {} has moved, and its step {step} would keep the \
+                     previous image. Run the whole project's file, or keep the digest with the \
+                     label TEPUI_PULL_POLICY: missing.",
+                    app.id
+                );
                 return Err(Error::invalid("/", message));
             }
             if matches!(intent.pulls, Pulls::Forced)

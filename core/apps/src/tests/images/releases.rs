@@ -342,7 +342,7 @@ fn an_app_alone_cannot_get_a_newer_image_than_its_step() {
     let edit = |cmd| release_of(WEB, put(&with_cmd(&apps[1], cmd)));
     shop.deploy(edit("two"));
     shop.answers.insert("shop:latest", found(2));
-    shop.refuses(edit("three"), "The tag of its image has moved");
+    shop.refuses(edit("three"), "its step /shop/migrate would keep");
     shop.assert_all_run(1);
 }
 

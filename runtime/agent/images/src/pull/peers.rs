@@ -53,6 +53,9 @@ pub(super) struct Peers {
     is_silent: AtomicBool,
 }
 
+const NO_COPY: &str =
+    "this agent's copy is missing or was damaged, and no other agent has one. Push the image again";
+
 impl Peers {
     pub(super) fn new(http: Arc<Http>, host: &str, addresses: &[String]) -> Peers {
         Peers {
@@ -100,7 +103,7 @@ impl Peers {
                 let causes = failed.iter().map(|(agent, why)| format!("{agent}: {why}"));
                 let causes = Vec::from_iter(causes).join("; ");
                 return Err(match causes.is_empty() {
-                    true => self.lacking(digest, "no other agent has a copy"),
+                    true => self.lacking(digest, NO_COPY),
                     false => self.lacking(digest, &causes),
                 });
             }

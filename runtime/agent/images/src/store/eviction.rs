@@ -99,12 +99,12 @@ impl Store {
         };
         if free < needed {
             let keep = self.free_min;
-            return Err(Error::storage(format!("make room for {bytes} bytes"))(
-                format!(
-                    "the disk has {free} free bytes, {keep} of them reserved, and all other images \
-                 are in use"
-                ),
-            ));
+            let lacking = needed - free;
+            return Err(Error::storage("make room")(format!(
+                "the disk has {free} free bytes, {keep} of them reserved, and all other images are \
+                 in use. Free {} MiB on the disk of the agent's work directory",
+                lacking.div_ceil(1 << 20)
+            )));
         }
         Ok(evicted)
     }

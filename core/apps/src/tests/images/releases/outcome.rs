@@ -71,6 +71,28 @@ fn a_release_waits_for_an_unchanged_app_that_a_cancelled_one_has_left_broken() {
 }
 
 #[test]
+fn the_same_file_again_waits_for_a_version_that_has_never_been_ready() {
+    let version = |cmd: &str| with_command(vec![running(DB, "shop:1")], DB, cmd);
+    // Its release is cancelled before any task has failed.
+    let mut shop = Shop::new();
+    let cancelled = shop.submit(file(&version(STUCK)));
+    shop.command(Command::Cancel(cancelled.deployment.id.clone()));
+    shop.submit(file(&version(STUCK)));
+    assert_eq!(shop.states(), [Cancelled, Deploying]);
+
+    // A first deployment needs no minimum uptime.
+    let mut shop = Shop::new();
+    let mut apps = version(FRAGILE);
+    apps[0].rollout.min_uptime = Some(60 * SECOND);
+    shop.deploy(file(&apps));
+    shop.is_data_upgraded = true;
+    let task = shop.site.bench.task_ids(DB).remove(0);
+    shop.site.bench.report(&task, TaskState::Failed);
+    shop.submit(file(&apps));
+    assert_eq!(shop.states(), [Succeeded, Deploying]);
+}
+
+#[test]
 fn a_rollback_replaces_the_tasks_of_an_app_that_already_has_the_good_definition() {
     let version = |image: &str| {
         let mut web = running(WEB, image);
