@@ -128,7 +128,9 @@ fn a_rollback_also_undoes_a_release_that_is_no_longer_kept() {
     let version = |db: &str, web: &str| {
         let mut web = running(WEB, web);
         web.dependencies = vec![path(DB)];
-        with_deadline(vec![running(DB, db), running(WORKER, db), web])
+        let mut worker = running(WORKER, db);
+        worker.dependencies = vec![path(WEB)];
+        with_deadline(vec![running(DB, db), worker, web])
     };
     let mut shop = Shop::with(Config {
         versions_max: 3,
