@@ -158,7 +158,8 @@ fn a_file_with_only_jobs_gets_a_project_that_its_author_may_change() {
     assert!(says(ci(), "releases shop-report").contains("Rollback to"));
     let other = job("shop-other", "true");
     says(ci(), &format!("run {other} --project /shop"));
-    assert!(says(ci(), "releases /shop").contains("shop-other"));
+    let release = says(ci(), "releases /shop 1");
+    assert!(release.contains("shop-other"), "{release}");
 }
 
 #[test]

@@ -185,10 +185,11 @@ async fn a_repeated_order_has_one_effect() {
 async fn a_list_is_one_deployment_with_a_part_for_each_change() {
     let api = Api::start();
     let none = json!({});
-    api.settle(put("/same", &none)).await;
+    let same = put("/same", &json!({ "instances": 0 }));
+    api.make(same.clone()).await;
     let group = json!({ "id": "/shop", "apps": [app("db")] });
     let group = json!({ "do": "put-group", "definition": group });
-    let list = order(&[put("/same", &none), put("/new", &none), group]);
+    let list = order(&[same, put("/new", &none), group]);
     let planned = api.preview(&list).await;
     let titles = Vec::from_iter(planned.parts.iter().map(|part| &*part.preview.title));
     let wanted = [
@@ -239,7 +240,9 @@ async fn a_group_names_only_the_members_that_change() {
     };
     api.settle(project("16")).await;
     let effects = api.effects_of(project("17")).await;
-    assert_eq!(effects, "Replaces all instances of /shop/db.");
+    // The cancelled release has left it without an instance.
+    let wanted = "Replaces all instances of /shop/db.\nStarts 1 instance of /shop/web.";
+    assert_eq!(effects, wanted);
 }
 
 #[tokio::test]

@@ -20,6 +20,17 @@ pub fn of_instances<'a>(effect: &'a Planned, changed: &Changed) -> Option<(&'a P
             running,
             ..
         } => (app, Effect::Stop(running.saturating_sub(to))),
+        // A release only waits for this app, whose version has not been ready yet.
+        Planned::Replace {
+            ref app,
+            to,
+            running,
+            outdated: 0,
+            ..
+        } if running <= to && keeps_tasks(app, changed) => (
+            app,
+            Effect::Start(Some(to - running).filter(|count| *count > 0)?),
+        ),
         Planned::Replace {
             ref app,
             to,
@@ -39,6 +50,11 @@ pub fn of_instances<'a>(effect: &'a Planned, changed: &Changed) -> Option<(&'a P
         Planned::Remove { ref app, running } => (app, Effect::Remove { running }),
         _ => return None,
     })
+}
+
+fn keeps_tasks(id: &PathId, changed: &Changed) -> bool {
+    let after = difference(&changed.deployment, id).and_then(|one| one.after.as_ref());
+    after.is_some_and(|one| one.last_config_change_at != one.version)
 }
 
 fn pace(id: &PathId, limits: RollingLimits, changed: &Changed) -> Option<Pace> {
