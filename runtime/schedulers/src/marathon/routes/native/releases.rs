@@ -13,6 +13,7 @@ use tepui_apps::{
     Definition, Error as Rejected, HandoverState, JobDifference, PathId, Release, ReleaseOrigin,
     ReleaseState, Services,
 };
+use tepui_core::access::{Action, Object};
 use tepui_process::access::Caller;
 
 /// What the scheduler's loop knows about one release. The comparison happens outside.
@@ -30,7 +31,10 @@ fn is_visible(services: &Services, caller: &Caller, release: &Release) -> bool {
     }
     // A pattern such as `/shop/%` covers the members of a group, and not its own id.
     let mut apps = services.apps(&release.project).into_iter().peekable();
+    let members = release.project.guarded_members();
+    let is_app = services.stored_app(&release.project).is_some();
     sees(caller, &release.project)
+        || (!is_app && caller.may(Action::ViewApps, &Object::app(&members)))
         || (apps.peek().is_some() && apps.all(|one| sees(caller, &one.definition.app.id)))
 }
 
