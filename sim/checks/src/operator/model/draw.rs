@@ -164,6 +164,9 @@ impl Operator {
     /// Generates the next random order. Returns `None` if the randomly chosen kind of order
     /// currently has nothing to act on.
     pub fn draw(&mut self, overview: &Overview) -> Option<Order> {
+        if let Some(order) = self.drain_under_step(overview) {
+            return Some(order);
+        }
         let total: u64 = self.groups.iter().map(|(weight, _)| weight).sum();
         let mut drawn = self.rng.below(total);
         for (weight, draw) in self.groups.clone() {

@@ -3,7 +3,7 @@
 use super::draw::{Draw, Operator};
 use super::{
     CopyRow, CopyState, DataSource, LONG_TIMEOUT, MEDIUM_TIMEOUTS, OperationOrder, Order, Overview,
-    Owner, SiteOrder, Storage, TaskMove, VOLUME_NAMES, Work,
+    Owner, STEP, SiteOrder, Storage, TaskMove, VOLUME_NAMES, Work,
 };
 use std::time::Duration;
 
@@ -171,6 +171,17 @@ impl Operator {
             hosts.dedup();
         }
         let start_first = self.rng.chance(1, 2);
+        self.start(Work::Drain { hosts, start_first })
+    }
+
+    /// A step runs so briefly that a drain would rarely meet it by chance.
+    pub(super) fn drain_under_step(&mut self, overview: &Overview) -> Option<Order> {
+        let step = overview.site.tasks.iter().find(|task| task.app == STEP)?;
+        if !self.running(overview).is_empty() || self.rng.chance(3, 4) {
+            return None;
+        }
+        let hosts = vec![step.host.clone()];
+        let start_first = false;
         self.start(Work::Drain { hosts, start_first })
     }
 

@@ -160,7 +160,9 @@ impl Hosts {
         let exit = if crashes {
             Some((now + Duration::from_millis(300), 1))
         } else {
-            (app == STEP).then(|| (now + Duration::from_secs(1), 0))
+            // A long one outlasts the phases with which a drain begins.
+            let is_long = app == STEP && self.rng.chance(1, 3);
+            (app == STEP).then(|| (now + Duration::from_secs(if is_long { 10 } else { 1 }), 0))
         };
         let program = Program {
             exit,
