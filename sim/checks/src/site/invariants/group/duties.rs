@@ -4,7 +4,7 @@
 
 use super::host_work::is_movable;
 use super::tracked::{Harm, Tracked};
-use crate::operator::model::{CopyRow, CopyState, Owner, SiteView, Storage, Verdict, Work};
+use crate::operator::model::{CopyRow, CopyState, Owner, STEP, SiteView, Storage, Verdict, Work};
 use crate::site::driver::view::{
     has_group_key, id_of, owner_of, owner_of_key, short_name, site_id, spec_of,
 };
@@ -280,7 +280,11 @@ impl Site {
                     .values()
                     .all(|task| task.unreachable_since.is_none())
             });
+        // A deployment lasts as long as its step, which ends by itself.
+        let mut processes = self.hosts.processes.values();
+        let awaits_step = processes.any(|one| one.app.as_deref() == Some(STEP));
         let can_deploy = are_all_steady
+            && !awaits_step
             && !site.deployments.contains_key("proxy")
             && site
                 .deployments

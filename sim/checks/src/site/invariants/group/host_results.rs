@@ -168,7 +168,7 @@ impl Site {
             Outcome::Succeeded => self.missing_effect(master, one, work),
             Outcome::Cancelled if one.harm == Harm::Other => self.wrong_cancellation(one, work),
             _ if one.harm == Harm::Other => None,
-            outcome => unwanted_effect(master, one, work, outcome),
+            _ => unwanted_effect(master, one, work, end),
         };
         match problem {
             Some(why) => Err((RESULTS, format!("{} ends with {end:?}, but {why}", one.id))),
@@ -294,8 +294,9 @@ fn unwanted_effect(
     master: &MasterNode,
     one: &Tracked,
     work: &HostWork,
-    outcome: Outcome,
+    end: &End,
 ) -> Option<String> {
+    let outcome = end.outcome;
     let marks = &master.registry().operator().marks;
     let is_early = matches!(one.phase, Some(Phase::Replacing));
     let reactivates = outcome == Outcome::Cancelled && one.cancellation == Some(true);
@@ -322,6 +323,8 @@ fn unwanted_effect(
             ..
         }
     );
-    (is_plain && outcome == Outcome::TimedOut && one.phase != Some(Phase::Draining))
+    // Even at its timeout, a drain stops no step.
+    let must_go_on = is_plain && !end.text.contains("The step ");
+    (must_go_on && outcome == Outcome::TimedOut && one.phase != Some(Phase::Draining))
         .then(|| String::from("a plain drain must go on to the master's drain"))
 }
