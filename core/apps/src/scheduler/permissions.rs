@@ -91,7 +91,7 @@ impl Services {
         }
         if let Some(order) = &intent.release {
             if intent.changes.is_empty() {
-                // A team's jobs can come before the group of its apps.
+                // Let a team with `/shop/%` release jobs in `/shop` before that group exists.
                 let as_group = Denial::UpdateGroup(order.project.clone());
                 let is_free = self.catalog.app(&order.project).is_none();
                 if is_free && require(rights, as_group.clone()).is_ok() {

@@ -181,10 +181,10 @@ impl Services {
             };
             let Some(plan) = self.deployments.plan_locking(id) else {
                 let is_step = service.active().is_some_and(|one| one.app.is_step());
-                // An earlier release may have left a version that keeps crashing.
+                // The project's last release may have left a version that keeps crashing.
                 let is_unproven = match last.map(|one| one.state) {
                     Some(ReleaseState::Cancelled | ReleaseState::Superseded) => self.is_short(id),
-                    // The same file again reports that failure at once.
+                    // Repeating its file must report its failure at once, without a deployment.
                     Some(ReleaseState::Failed) if proposal.is_empty() => false,
                     _ => service.has_never_served(),
                 };

@@ -33,7 +33,8 @@ impl Service {
         if !app.health_checks.is_empty() && app.rollout == Rollout::default() {
             return false;
         }
-        // The same between deployments, or the next one could succeed with such a task.
+        // A crashing version that has never been ready needs it between deployments too. Otherwise
+        // the next deployment could succeed between two crashes.
         if self.delay.is_some() && self.unproven_index().is_some() {
             return true;
         }

@@ -254,7 +254,7 @@ impl Services {
                     && groups.any(|group| group.id.contains(id))
             }
         };
-        // One that is no longer kept may have brought it too.
+        // A gap in the numbers is a dropped release, which may have brought this version.
         let all = self.releases.of(&good.project).iter();
         let numbers = all.map(|one| one.number).filter(|one| *one >= good.number);
         let is_whole = numbers.zip(good.number..).all(|(one, next)| one == next);

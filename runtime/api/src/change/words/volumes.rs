@@ -37,7 +37,8 @@ pub(super) fn preview(order: &Order, plan: &Plan, to: &Connection<'_>) -> Planne
 #[must_use]
 pub fn done(change: &Change, effects: &[VolumeEffect], now: Moment) -> Done {
     let mut done = Words::new(change, effects, now).done();
-    // Only an operation's preview names the steps. One that is repeated now would get the old data.
+    // An operation names the steps only in its preview. Until it ends, a repeated step would run on
+    // the old data.
     if let Some(VolumeEffect::UndoSteps(steps)) = effects.last()
         && change.operation_id().is_none()
     {

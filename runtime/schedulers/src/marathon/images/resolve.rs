@@ -65,7 +65,7 @@ async fn resolve_one(master: Option<&str>, query: &ImageQuery) -> Resolution {
             Err(error) => return error.into(),
         }
     }
-    // Unless an agent says that it looks no names up, silence must not let a wrong tag pass.
+    // `NoAgent` lets a wrong tag pass, so return it only if an agent says that it resolves no tags.
     let mut has_responded = query.agents.is_empty();
     for (index, agent) in query.agents.iter().enumerate() {
         let started = Instant::now();
